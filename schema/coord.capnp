@@ -109,6 +109,17 @@ struct Write {
     group @18 :GroupWrite;    # from level 5 on
     job @19 :JobWrite;        # from level 7 on
   }
+  # Both are ignored below level 10.
+  fingerprint @20 :UInt32;    # of what a numbered write requests; 0: none. A retry with another one
+                              # fails with invalidArgument, and the cause numberReused
+  ending @21 :LeaseEnding;    # for `leaseRevoke`
+}
+
+enum LeaseEnding {
+  revoke @0;                  # by its holder, whose work has stopped. Its holds end at once. It also
+                              # lets go of broken holds, even if it fails with leaseNotFound
+  kill @1;                    # by an operator: its holds end as in a break
+  killAtOnce @2;              # as in a break with skipDelay, also after a `kill`
 }
 
 struct Put {
@@ -222,7 +233,7 @@ struct Increment {
   # The value is a signed 64-bit decimal integer; a missing key counts as 0.
   key @0 :Data;
   by @1 :Int64;
-  lease @2 :UInt64;
+  lease @2 :UInt64;           # 0: from level 10 on, the key keeps its lease or TTL
 }
 
 struct SequentialPut {
@@ -286,11 +297,13 @@ struct LockCancel {
 }
 
 struct LockBreak {
-  # For operators: takes the lock away from the holder with that token. That starts the holder's
-  # delay, because it may still be running.
+  # For operators: takes the lock away from the holder with that token, which may still be running.
+  # From level 10 on, the next holder waits until that one lets go, or for its lease's TTL, at most
+  # an hour. It lets go by a release with its token, which still fails, or by the end of its lease.
+  # The hold's delay follows. After a release or a revoke, it counts from the break.
   lock @0 :LockName;
   token @1 :UInt64;
-  skipDelay @2 :Bool;         # starts no delay, or ends that of a former holder with that token
+  skipDelay @2 :Bool;         # starts neither, or ends both for a former holder with that token
                               # (0: the oldest); may be ignored below level 4, which has no delays
 }
 
@@ -307,7 +320,8 @@ struct GroupWrite {
   lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
   union {
     join @2 :Join;
-    release @3 :List(Shard);  # skips those that the worker does not own with that token
+    release @3 :List(Shard);  # skips those that the worker does not own with that token, but lets
+                              # go of broken ones: see LockBreak
     leave @4 :Void;
     # All of the worker's shards are wanted back, and it is gone once it has released them. Succeeds
     # if the lease is no worker.
@@ -330,7 +344,8 @@ struct GroupWrite {
     returnWithinMs @2 :UInt32;  # how long each of its shards waits for the id's next worker; <= 1 h
   }
   struct Break {
-    # As LockBreak. `skipDelay` also ends a shard's wait for its worker.
+    # As LockBreak. `skipDelay` also ends a shard's wait for its worker. From level 10 on, token 0
+    # without `skipDelay` ends only that wait.
     number @0 :UInt32;
     token @1 :UInt64;
     skipDelay @2 :Bool;
@@ -424,6 +439,7 @@ struct JobInfo {
   runCount @6 :UInt32;        # that it remembers
   runs @7 :List(JobRun);      # newest first; in a list, only the latest
   undone @8 :List(JobRun);    # those of the latest 20 runs that are neither done nor running
+  olderIds @9 :UInt64;        # of earlier runs, of which it remembers only the outcome
 }
 
 struct WriteResult {
@@ -503,6 +519,8 @@ struct Read {
   countOnly @5 :Bool;
   skipReserved @6 :Bool;      # passes over the keys under `_coord/`
   selection @7 :Selection;    # `count` is then of the keys that pass its filter
+  wholeDeletes @8 :Bool;      # fails with invalidArgument if a large delete had removed only a part
+                              # of the range at `revision`. A member may ignore it
 }
 
 struct ReadResult {
@@ -672,10 +690,9 @@ interface Watch {
 
   share @1 (sink :WatchSink, oneHandle :Bool)
         -> (header :Header, watch :Watch, failure :Failure, handle :WatchHandle);
-  # For clients with many watches; requires Services.watchesAreShared. All watches opened through
-  # the returned `watch` deliver to this one sink, and a batch common to several is sent once. Each
-  # has a number instead of its own sink. A `failure` closes only the watches that its batch lists;
-  # `done` is not called.
+  # For clients with many watches. All watches opened through the returned `watch` deliver to this
+  # one sink, and a batch common to several is sent once. Each has a number instead of its own sink.
+  # A `failure` closes only the watches that its batch lists; `done` is not called.
   # With `oneHandle`, each watch gets an `id` instead of a handle, which halves its memory. Dropping
   # `handle` cancels them all. A server that ignores `oneHandle` returns no `handle`.
 }
@@ -721,9 +738,9 @@ interface Lease {
   list @2 (sessionsOnly :Bool, after :UInt64)
        -> (header :Header, leases :List(LeaseInfo), failure :Failure, more :Bool);
   # Leases with ids greater than `after`, in order. With `more`, continue after the last one.
-  evict @3 (user :Text, cursor :EvictCursor, deadlineMs :UInt32)
+  evict @3 (user :Text, cursor :EvictCursor, deadlineMs :UInt32, skipDelay :Bool)
         -> (header :Header, leases :UInt64, shards :UInt64, cursor :EvictCursor, failure :Failure);
-  # For administrators: revokes the leases of the user of that name, also of a removed one. Then
+  # For administrators: kills the leases of the user of that name, also of a removed one. Then
   # frees the shards that wait for a worker of that user, or of any removed user. Returns how many
   # this call has ended, and a cursor unless it has finished. A call that fails may have ended some.
   struct EvictCursor { lease @0 :UInt64; group @1 :Data; }
@@ -763,6 +780,7 @@ struct LockHolder {
   names @8 :UInt32;           # how many locks the request is for, including this one
   delayMs @9 :UInt32;         # as requested; in `delayed`, what is left of it
   user @10 :Text;             # the owner of the lease; empty: none
+  stopping @11 :Bool;         # in `delayed`: it was broken, and has not let go. See LockBreak
 }
 struct LockInfo {
   # From level 4 on, `holders` can be empty: during a delay, or while the first waiter needs another
@@ -845,6 +863,7 @@ struct ShardInfo {
   reason @7 :Data;            # from its owner
   workerId @8 :Data;          # of the share that it belongs to
   lentBy @9 :UInt64;          # the worker at which it kept failing, and for which it counts; 0: none
+  stopping @10 :Bool;         # as in LockHolder
 }
 struct GroupInfo {
   name @0 :Data;
@@ -916,7 +935,7 @@ struct MemberStatus {
   loopStallMaxUs @17 :UInt64; # longest event loop turn in about the last minute
   level @18 :UInt16;          # the feature level in effect on this member
   levelKnown @19 :UInt16;     # the highest level that this member supports
-  levelWaitsFor @20 :Text;    # only from version 0.8
+  levelWaitsFor @20 :Text;    # unused
   diskFreeBytes @21 :UInt64;  # free on the data directory's disk, plus within the state file
   diskReserveBytes @22 :UInt64;  # below this, new data is rejected; 0: no reserve, or unknown
   quotas @23 :List(QuotaStatus);  # those that are on
@@ -924,7 +943,7 @@ struct MemberStatus {
   draining @25 :Bool;
   load @26 :MemberLoad;
   oldestVersion @27 :Text;    # the oldest release that supports `level`
-  upgradeHeld @28 :Bool;      # only from version 0.8
+  upgradeHeld @28 :Bool;      # unused
 }
 
 struct MemberLoad {
@@ -1023,7 +1042,8 @@ interface Maintenance {
   # Closes the connection or watch with that Activity.id, at any member. `closed` is false if it had
   # ended. The watch fails with permissionDenied, so that its client does not resume it.
 
-  changeSetting @8 (name :Text, value :Text, unset :Bool, deadlineMs :UInt32)
+  changeSetting @8 (name :Text, value :Text, unset :Bool, deadlineMs :UInt32,
+                    expected :ExpectedSetting)
                 -> (header :Header, name :Text, value :Text, unconfirmed :List(Text),
                     failure :Failure);
   # Sets a limit, a quota or the history's size for all members, or with `unset` returns it to their
@@ -1067,10 +1087,16 @@ struct LogEnd {
 }
 
 enum UpgradeStep {
-  hold @0;                    # these two are from version 0.8, and fail with unsupported
+  hold @0;                    # these two are unused
   undoHold @1;
-  finish @2;                  # makes a leader of 0.8 raise the feature level. Errors: unsupported (a
-                              # member is too old), unreachable (a member does not answer)
+  finish @2;                  # raises the feature level. Errors: unsupported (a member is too old),
+                              # unreachable (a member does not answer)
+}
+
+struct ExpectedSetting {
+  # If present, a change applies only while the cluster's value is this one. Both as in SettingStatus.
+  isSet @0 :Bool;
+  value @1 :Text;
 }
 
 struct SettingStatus {
@@ -1323,11 +1349,13 @@ interface Auth {
   # Restarts the TTL of this connection's token, for all connections that use it.
   logout @2 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
   # Invalidates this connection's token.
-  change @3 (change :AuthChange, deadlineMs :UInt32, ensure :Bool)
+  change @3 (change :AuthChange, deadlineMs :UInt32, ensure :Bool, refuseGain :Bool)
          -> (header :Header, unconfirmed :List(Text), failure :Failure, existed :Bool,
              passwordChanged :Bool);
   # Returns when every member that responds has applied the change. `unconfirmed` names the others.
   # With `ensure`, addUser accepts a user who `existed`, and sets the password if it differs.
+  # With `refuseGain`, revokeRole and removeRole fail if a user would gain a right, because the role
+  # denies it.
   users @4 (after :Text, deadlineMs :UInt32, only :Text)
         -> (header :Header, users :List(UserInfo), more :Bool, failure :Failure);
   roles @5 (after :Text, deadlineMs :UInt32, only :Text)
@@ -1375,7 +1403,7 @@ struct Services {
   cluster @4 :Cluster;
   maintenance @5 :Maintenance;
   membership @6 :Membership;
-  watchesAreShared @7 :Bool;  # always set: clients of 0.8 test it
+  watchesAreShared @7 :Bool;  # unused
   auth @8 :Auth;
   tree @9 :Tree;              # only for the front end of ZooKeeper's protocol
   group @10 :Group;

@@ -44,6 +44,7 @@ struct JobInfo {
   std::uint32_t run_count = 0;
   std::vector<JobRun> runs = {};    // newest first
   std::vector<JobRun> undone = {};  // of the latest 20 runs
+  std::uint64_t older_ids = 0;      // of earlier runs, of which only the outcome is remembered
 };
 
 }  // namespace coord

@@ -44,6 +44,9 @@ struct Command {
   # From level 4 on, for `writes`: as in Api.Origin.
   ids @20 :List(Nodes.AclId);
   tag @21 :UInt64;            # for `writes`: as in Api.Kv.write. The state ignores it
+  # From level 10 on, for the `raiseLevel` that founds a cluster: if the state is empty, its numbers
+  # start from `stampMs`, like those of a restored one.
+  startsFromClock @22 :Bool;
 }
 
 struct AuthCommand {

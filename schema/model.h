@@ -15,8 +15,8 @@
 namespace coord::service {
 
 // The newest command version (schema/log.capnp) that this program supports. The state applies
-// each entry by the level in force, State::level(). A leader raises that to this one before it
-// proposes anything else (service/health/level_gate.h).
+// each entry by the level in force, State::level(). A leader raises that to kServingLevel before it
+// proposes anything else, and further when the upgrade is finished (service/health/level_gate.h).
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
 //   3  access control: users, roles, tokens, and owners of leases; etcd's fields: more kinds
@@ -31,7 +31,11 @@ namespace coord::service {
 //   8  the keys of issuers; a failure that workers share moves only a few shards
 //   9  each leader restarts the TTLs, and so may answer a renewal before it commits; a shard
 //      that has recovered no longer counts against its worker
-inline constexpr std::uint16_t kFeatureLevel = 9;
+//  10  a break or a kill waits for the former holder; jobs remember older ids; replies have
+//      fingerprints; increments keep the expiry; large deletes record their revisions; a new
+//      cluster's numbers can start from the clock
+inline constexpr std::uint16_t kFeatureLevel = 10;
+inline constexpr std::uint16_t kServingLevel = 9;  // that of the previous release
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kEtcdLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
@@ -49,11 +53,17 @@ inline constexpr std::uint16_t kIdentitiesLevel = 7;
 inline constexpr std::uint16_t kJobsLevel = 7;
 inline constexpr std::uint16_t kShardTrialsLevel = 8;
 inline constexpr std::uint16_t kShardRecoveryLevel = 9;
+inline constexpr std::uint16_t kBreakWaitLevel = 10;
+inline constexpr std::uint16_t kOlderIdsLevel = 10;
+inline constexpr std::uint16_t kFingerprintLevel = 10;
+inline constexpr std::uint16_t kKeptExpiryLevel = 10;
+inline constexpr std::uint16_t kDeleteSpansLevel = 10;
+inline constexpr std::uint16_t kClockStartLevel = 10;
 
-// The first release that supports a level.
+// The oldest version that runs beside this one at a level, or else the first that supports it.
 constexpr const char* oldest_version(std::uint16_t level) {
-  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3",
-                                       "0.4", "0.5", "0.6", "0.7", "0.8"};
+  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3", "0.4",
+                                       "0.5", "0.6", "0.7", "0.9", "0.10"};
   static_assert(std::size(kVersions) == kFeatureLevel + 1, "add the new level's release");
   return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }

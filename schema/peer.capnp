@@ -13,8 +13,7 @@ interface Peer {
             acceptsBulk :Bool);
   # The handshake. Refused if it is meant for another cluster or member, or comes from a member that
   # was removed or has lost its disk. Then there is no session, but a message and an ErrorCode of
-  # raft/base/error.h. `incarnation` is that of the answering member. `acceptsBulk` is always set:
-  # members of 0.8 test it.
+  # raft/base/error.h. `incarnation` is that of the answering member. `acceptsBulk` is unused.
 
   identify @1 () -> (identity :PeerIdentity);
   # The identity of this server. Needs no handshake, so it works before the server is added.

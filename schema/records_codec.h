@@ -98,7 +98,8 @@ inline JobInfo to_job_info(schema::JobInfo::Reader in) {
           .done_ms = in.getDoneMs(),
           .run_count = in.getRunCount(),
           .runs = decode_all(in.getRuns(), to_job_run),
-          .undone = decode_all(in.getUndone(), to_job_run)};
+          .undone = decode_all(in.getUndone(), to_job_run),
+          .older_ids = in.getOlderIds()};
 }
 
 inline PastHold to_past_hold(schema::PastHold::Reader in) {

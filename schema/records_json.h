@@ -62,7 +62,7 @@ inline void write_job(JsonWriter& json, const JobInfo& job) {
   json.boolean("overdue", job.overdue).optional_time("last_done", job.done_ms);
   json.optional_number("expect_every_ms", static_cast<std::uint64_t>(job.expect_every.count()));
   json.number("run_count", job.run_count).objects("runs", job.runs, write_job_run);
-  json.objects("undone", job.undone, write_job_run);
+  json.objects("undone", job.undone, write_job_run).number("older_ids", job.older_ids);
 }
 
 inline void write_past_hold(JsonWriter& json, const PastHold& hold) {

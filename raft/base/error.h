@@ -100,6 +100,10 @@ enum class ErrorCause : std::uint16_t {
   kLacksAdminRight = 9,      // kPermissionDenied
   kLacksRight = 10,          // kPermissionDenied
   kQuotaOnAllBytes = 11,     // kQuotaExceeded: max-prefix-bytes with the empty prefix
+  kNumberReused = 12,        // kInvalidArgument: the session has that number for another write
+  kWouldGainRight = 13,      // kInvalidArgument: see refuseGain in schema/coord.capnp
+  kSettingChanged = 14,      // kInvalidArgument: see ExpectedSetting there
+  kPartialDelete = 15,       // kInvalidArgument: see Read.wholeDeletes there
   // kOverloaded: where the request waited or was refused. See service/admission/README.md.
   kLogins = 32,
   kConnections = 33,

@@ -79,7 +79,6 @@ rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
     results.setSession(
         kj::heap<InboundConnection>(state_, connection_, MemberId(greeting.getFrom()),
                                     greeting.getBulk() ? Channel::kBulk : Channel::kControl));
-    results.setAcceptsBulk(true);
     results.setIncarnation(state_->options.incarnation.value());
   } else {
     results.setFailure(admitted.error().message.c_str());

@@ -77,7 +77,8 @@ void encode_names(const std::vector<LockName>& names, capnp::List<schema::LockNa
 std::uint32_t delay_left_ms(const LockHolder& holder, const State& state) {
   if (holder.until_ms == 0) return holder.terms.delay_ms;
   const std::uint64_t left = holder.until_ms - std::min(holder.until_ms, state.clock_ms());
-  return static_cast<std::uint32_t>(std::min<std::uint64_t>(left, holder.terms.delay_ms));
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(left, holder.wait_ms + holder.terms.delay_ms));
 }
 
 void encode_holders(const std::vector<LockHolder>& holders, const State& state,
@@ -90,6 +91,7 @@ void encode_holders(const std::vector<LockHolder>& holders, const State& state,
     out[i].setTake(holders[i].terms.take);
     out[i].setNames(list_size(state.lock_names(holders[i].terms)));
     out[i].setDelayMs(delay_left_ms(holders[i], state));
+    out[i].setStopping(holders[i].stopping().is_awaited(state.clock_ms()));
   }
 }
 

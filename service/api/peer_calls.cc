@@ -189,8 +189,6 @@ rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader membe
 }
 
 kj::Promise<Status> Context::publish_self(MemberRecord record) {
-  // Under a leader of 0.8 the state may drop it, and the record would be published at every call.
-  if (!keeps_client_urls(deps.state.level())) record.client_url.clear();
   for (const MemberRecord& published : deps.state.members()) {
     if (published == record) return Status::success();
   }

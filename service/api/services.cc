@@ -152,7 +152,6 @@ class LoginService final : public Service<schema::Coord> {
     services.setMaintenance(maintenance_);
     services.setMembership(membership_);
     services.setAuth(auth_);
-    services.setWatchesAreShared(true);
     if (!stranger && !beyond_quota) connection_->peer.logged_in();
   }
 

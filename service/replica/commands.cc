@@ -146,11 +146,12 @@ Bytes encode_setting(const std::string& name, const std::optional<std::string>& 
   return to_flat_bytes(message);
 }
 
-Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp) {
+Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp, FirstRevision first) {
   capnp::MallocMessageBuilder message;
   auto command = begin_command(message, stamp);
   command.setVersion(level);
   command.setRaiseLevel(level);
+  command.setStartsFromClock(first == FirstRevision::kFromClock);
   return to_flat_bytes(message);
 }
 

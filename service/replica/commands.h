@@ -86,6 +86,8 @@ Bytes encode_record_backup(const Stamp& stamp);
 // Without a value, unsets it.
 Bytes encode_setting(const std::string& name, const std::optional<std::string>& value,
                      const Stamp& stamp);
-Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp);
+enum class FirstRevision : std::uint8_t { kOne, kFromClock };  // see Command.startsFromClock
+Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp,
+                         FirstRevision first = FirstRevision::kOne);
 
 }  // namespace coord::service

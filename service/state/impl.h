@@ -20,6 +20,7 @@
 #include "service/state/members.h"
 #include "service/state/records.h"
 #include "service/state/removals.h"
+#include "service/state/restored.h"
 #include "service/state/sessions.h"
 #include "service/state/state.h"
 #include "service/state/tree/tree_writer.h"
@@ -68,6 +69,7 @@ class State::Impl {
                      CommandResults* results);
   void begin(schema::Command::Reader command);
   void finish_restore(const raft::Entry& entry, std::uint64_t stamp_ms);
+  void start_from_clock(std::uint64_t stamp_ms, const RestoredRecord& start);
   void raise_level(const raft::Entry& entry, std::uint16_t level, std::uint64_t stamp_ms);
   Status apply_auth(schema::AuthCommand::Reader command);
   void change_alarms(schema::AlarmChange::Reader change, CommandResults* results);
@@ -76,6 +78,7 @@ class State::Impl {
   // Applies one write, unless its session already has a reply for it.
   WriteResult apply_write(schema::Write::Reader write);
   WriteResult apply_in_session(schema::Write::Reader write, const RequestNumber& request);
+  void let_go_after_kill(schema::Write::Reader write);
   // Checks the write's accesses, except that to its session, and its guard, and runs it.
   WriteResult execute(schema::Write::Reader write);
   Status check_accesses(schema::Write::Reader write);

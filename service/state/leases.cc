@@ -66,6 +66,11 @@ void LeaseTable::erase(LeaseId id) {
   writer_.erase(Table::kLeases, number_key(id.value()));
 }
 
+Delay LeaseTable::delay_of_break(LeaseId id, std::uint16_t level) const {
+  const auto lease = level >= kBreakWaitLevel ? find(id) : std::nullopt;
+  return lease ? Delay::awaiting(lease->ttl) : kOwnDelay;
+}
+
 void LeaseTable::note_loss(LeaseId id, Revision at) {
   auto record = find(id);
   if (!record) return;
@@ -240,10 +245,13 @@ void Leases::mark_renewed(LeaseRecord& lease, Index at) const {
   if (origin_.level >= kLockTermsLevel && !lease.lost_at) lease.lost_at = keys_.revision();
 }
 
-Result<std::optional<Unfinished>> Leases::revoke(LeaseId id, Index at, std::uint64_t now_ms) {
-  const auto record = table_.find(id);
-  if (!record) return lease_not_found(id);
-  return end(*record, LeaseEnd::kRevoked, at, now_ms);
+Result<std::optional<Unfinished>> Leases::revoke(LeaseId id, LeaseEnd how, Index at,
+                                                 std::uint64_t now_ms) {
+  if (const auto record = table_.find(id)) return end(*record, how, at, now_ms);
+  // A holder that closes its killed session learns of the loss by the error.
+  if (removals_.let_go(id, how, now_ms) && how == LeaseEnd::kKilledAtOnce)
+    return std::optional<Unfinished>();
+  return lease_not_found(id);
 }
 
 std::optional<milliseconds> Leases::renew(LeaseId id, Index at) {
@@ -267,6 +275,7 @@ std::optional<Unfinished> Leases::end(const LeaseRecord& lease, LeaseEnd how, In
   // Erase the record first, so that `attached_keys` need not be decremented for each key.
   table_.erase(lease.id);
   const auto left = removals_.erase(lease, how, at, now_ms);
+  removals_.let_go(lease.id, how, now_ms);
   sessions_.forget(lease.id);
   observer_.on_lease_ended(lease.id);
   return left;

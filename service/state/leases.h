@@ -11,6 +11,7 @@
 #include "raft/base/result.h"
 #include "schema/log.capnp.h"
 #include "service/state/digest.h"
+#include "service/state/locks/delay.h"
 #include "service/state/loss.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
@@ -41,6 +42,8 @@ class LeaseTable {
   void erase(LeaseId id);
   // Sets LeaseRecord::lost_at, if the lease exists.
   void note_loss(LeaseId id, Revision at);
+  // What follows if one of the lease's holds is broken at that feature level.
+  Delay delay_of_break(LeaseId id, std::uint16_t level) const;
 
   // These maintain LeaseRecord::attached_keys while the lease exists. No effect for id zero.
   void attach(LeaseId id, std::string_view key);
@@ -90,8 +93,6 @@ class LeaseTable {
 
 Error lease_not_found(LeaseId lease);
 
-enum class LeaseEnd : std::uint8_t { kRevoked, kExpired };
-
 // Grants, renews, revokes and expires leases. The entry that ends a lease also deletes its keys,
 // drops its claims on locks (which grants them to the next waiters) and discards its session's
 // replies. If there are too many keys or locks for one entry, later ones continue: removals.h.
@@ -114,7 +115,8 @@ class Leases {
   Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant, const UserRecord* owner,
                                  Index at, std::uint64_t now_ms);
   // Returns the pending removal if one entry is not enough. Errors: kLeaseNotFound.
-  Result<std::optional<Unfinished>> revoke(LeaseId id, Index at, std::uint64_t now_ms);
+  Result<std::optional<Unfinished>> revoke(LeaseId id, LeaseEnd how, Index at,
+                                           std::uint64_t now_ms);
   // Returns the TTL; nothing if there is no such lease.
   std::optional<milliseconds> renew(LeaseId id, Index at);
   // No effect unless `renewed_at` is the entry that last granted or renewed the lease.

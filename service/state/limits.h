@@ -15,6 +15,9 @@ inline constexpr std::size_t kLockWaitersMax = 16 * 1024;
 inline constexpr std::size_t kLockStepsMax = 2 * kLockHoldersMax;
 // The steps that dismissing one waiter of a settled run counts as.
 inline constexpr std::size_t kDismissalSteps = 8;
+// A job remembers an id for at least this long after its last call: see locks/older_ids.h.
+inline constexpr std::uint64_t kOlderIdsMs = 400 * std::uint64_t{86'400'000};
+inline constexpr std::size_t kSweptIdsMax = 512;  // erased by one advanceLocks command
 // Holders listed in a lock's mirror key. Each grant adds the whole list to the history.
 inline constexpr std::size_t kLockHoldersMirrored = 32;
 // The shards of all groups together. They are in memory, and one small write creates thousands.

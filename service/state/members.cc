@@ -48,7 +48,7 @@ void Members::publish(Index at, schema::MemberInfo::Reader member, std::uint16_t
                       .name = std::string(to_view(member.getName())),
                       .peer_address = std::string(to_view(member.getPeerAddress())),
                       .client_address = std::string(to_view(member.getClientAddress()))};
-  if (keeps_client_urls(level)) record.client_url = to_view(member.getEtcdUrl());
+  if (level >= kEtcdLevel) record.client_url = to_view(member.getEtcdUrl());
   if (was_removed(record.id)) return;
   std::string bytes;
   encode(record, bytes);

@@ -14,10 +14,6 @@
 
 namespace coord::service {
 
-constexpr bool keeps_client_urls(std::uint16_t level) {
-  return level >= kEtcdLevel;
-}
-
 class Members {
  public:
   Members(TableWriter& writer, StateObserver& observer);

@@ -15,6 +15,7 @@ constexpr std::uint8_t kRecordVersion = 1;
 constexpr std::uint8_t kHistoryVersion = 2;  // of keys, changes and Meta
 constexpr std::uint8_t kLockVersion = 2;
 constexpr std::uint8_t kLockWithTermsVersion = 3;
+constexpr std::uint8_t kLockWithWaitsVersion = 4;
 constexpr std::uint8_t kWaiterWithTermsVersion = 2;
 constexpr std::uint8_t kOwnedLeaseVersion = 2;
 constexpr std::uint8_t kMemberWithUrlVersion = 2;
@@ -109,7 +110,7 @@ void decode_terms(Decoder& in, LockTerms& terms) {
 }
 
 // Which fields a list of holders has.
-enum class HolderFields : std::uint8_t { kPlain, kWithTerms, kDelayed };
+enum class HolderFields : std::uint8_t { kPlain, kWithTerms, kDelayed, kAwaited };
 
 void encode_lock_holders(const std::vector<LockHolder>& holders, HolderFields fields,
                          Encoder& out) {
@@ -117,7 +118,8 @@ void encode_lock_holders(const std::vector<LockHolder>& holders, HolderFields fi
   for (const LockHolder& holder : holders) {
     out.u64(holder.lease.value()).u64(holder.token.value()).u64(holder.since_ms);
     if (fields != HolderFields::kPlain) encode_terms(holder.terms, out);
-    if (fields == HolderFields::kDelayed) out.u64(holder.until_ms);
+    if (fields >= HolderFields::kDelayed) out.u64(holder.until_ms);
+    if (fields == HolderFields::kAwaited) out.u32(holder.wait_ms);
   }
 }
 
@@ -130,7 +132,8 @@ std::vector<LockHolder> decode_lock_holders(Decoder& in, HolderFields fields, Lo
     holder.since_ms = in.u64();
     holder.terms.mode = mode;
     if (fields != HolderFields::kPlain) decode_terms(in, holder.terms);
-    if (fields == HolderFields::kDelayed) holder.until_ms = in.u64();
+    if (fields >= HolderFields::kDelayed) holder.until_ms = in.u64();
+    if (fields == HolderFields::kAwaited) holder.wait_ms = in.u32();
   }
   return holders;
 }
@@ -312,13 +315,17 @@ std::optional<std::uint64_t> StoredLock::due_ms() const {
 void encode(const StoredLock& record, std::string& out) {
   const bool plain = record.permits == 1 && !record.due_ms() &&
                      std::ranges::none_of(record.holders, has_terms, &LockHolder::terms);
-  Encoder encoder = begin(out, plain ? kLockVersion : kLockWithTermsVersion);
+  const bool waits = std::ranges::any_of(record.delayed, &LockHolder::wait_ms);
+  Encoder encoder = begin(out, plain   ? kLockVersion
+                               : waits ? kLockWithWaitsVersion
+                                       : kLockWithTermsVersion);
   encoder.u8(static_cast<std::uint8_t>(record.mode));
   encoder.u64(record.revision.value()).bytes(record.value);
   if (plain) return encode_lock_holders(record.holders, HolderFields::kPlain, encoder);
   encode_lock_holders(record.holders, HolderFields::kWithTerms, encoder);
   encoder.u32(record.permits).u8(record.stalled ? 1 : 0);
-  encode_lock_holders(record.delayed, HolderFields::kDelayed, encoder);
+  encode_lock_holders(record.delayed, waits ? HolderFields::kAwaited : HolderFields::kDelayed,
+                      encoder);
 }
 
 std::size_t lock_value_bytes(std::string_view bytes) {
@@ -329,7 +336,7 @@ bool decode(std::string_view bytes, StoredLock& record) {
   Decoder in(bytes);
   record = {};
   const std::uint8_t version = in.u8();
-  if (version != kLockVersion && version != kLockWithTermsVersion) return false;
+  if (version < kLockVersion || version > kLockWithWaitsVersion) return false;
   if (!decode_mode(in.u8(), record.mode)) return false;
   record.revision = Revision(in.u64());
   record.value = in.bytes();
@@ -340,7 +347,9 @@ bool decode(std::string_view bytes, StoredLock& record) {
   record.holders = decode_lock_holders(in, HolderFields::kWithTerms, record.mode);
   record.permits = in.u32();
   record.stalled = in.u8() == 1;
-  record.delayed = decode_lock_holders(in, HolderFields::kDelayed, record.mode);
+  record.delayed = decode_lock_holders(
+      in, version == kLockWithWaitsVersion ? HolderFields::kAwaited : HolderFields::kDelayed,
+      record.mode);
   return in.complete();
 }
 

@@ -11,7 +11,7 @@
 //              "alarms"           version u8, alarms u32 times member u64, kind u8
 //              "backup"           version u8, completed at u64 (ms)
 //              "setting ", name   version u8, value rest
-//              "removal ", u64    see removals.cc
+//              "removal ", u64    see removals.cc; likewise "span ", u64, u64
 //              "ttl"              version u8, started u64 (ms), resumed u64 (ms), offset u64 (ms)
 //   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted, 8:
 //                                 the value is a reference), create revision u64,
@@ -44,7 +44,7 @@
 //                                 times lease u64, token u64, since u64 (ms); with anything of
 //                                 level 4 the version is 3, each holder ends with terms, and
 //                                 permits u32, stalled u8, delays u32 times a holder, until u64
-//                                 (ms) follow
+//                                 (ms) follow; in version 4, wait u32 (ms) follows each until
 //              space u8 (2: lock, 3: election), name with each byte 00 as 00 ff, 00 00,
 //              standing u8 (1: waits), number u64 ->
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest; with
@@ -54,6 +54,7 @@
 //              terms are          take u32, delay u32 (ms), set u64
 //              space u8 (5 to 8)  see groups/group_records.cc
 //              space u8 (9, 10)   see locks/job_records.h
+//              space u8 (11, 12)  see locks/older_ids.h
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address
 //                                 bytes; with a URL the version is 2, and client URL bytes follow
@@ -354,6 +355,8 @@ inline constexpr char kGroupSpace = 5;  // to 8
 inline constexpr char kWorkerSpace = kGroupSpace + 1;
 inline constexpr char kJobSpace = 9;
 inline constexpr char kRunSpace = 10;
+inline constexpr char kOlderIdSpace = 11;
+inline constexpr char kDroppedIdsSpace = 12;
 inline std::string lock_set_key(std::uint64_t set) {
   return kLockSetSpace + number_key(set);
 }

@@ -16,7 +16,11 @@ namespace {
 constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::uint8_t kExpiredRemovalVersion = 2;  // the same fields
 constexpr std::uint8_t kShardRemovalVersion = 3;    // and the shard
+constexpr std::uint8_t kKilledRemovalVersion = 4;   // and the wait, instead of the shard
 constexpr std::string_view kRemovalPrefix = "removal ";
+// A finished removal, by the revision of its last batch and its number.
+constexpr std::string_view kSpanPrefix = "span ";
+constexpr int kSpansCompactedMax = 16;  // by one command
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
 // A batch of a removal that is not atomic anyway ends at this many bytes: their change_cost() or,
@@ -27,9 +31,15 @@ std::string removal_key(std::uint64_t number) {
   return std::string(kRemovalPrefix) + number_key(number);
 }
 
+std::string span_key(Revision last) {
+  return std::string(kSpanPrefix) + number_key(last.value());
+}
+
 std::string encode(const Removal& removal) {
   std::string record;
-  const std::uint8_t version = removal.expired ? kExpiredRemovalVersion : kRemovalVersion;
+  const std::uint8_t version = removal.delay.wait_ms != 0 ? kKilledRemovalVersion
+                               : removal.delay.starts     ? kExpiredRemovalVersion
+                                                          : kRemovalVersion;
   Encoder(record)
       .u8(removal.shard ? kShardRemovalVersion : version)
       .u64(removal.lease.value())
@@ -47,14 +57,15 @@ std::string encode(const Removal& removal) {
       .u64(removal.sequence.value())
       .u64(removal.last_batch.value());
   if (removal.shard) Encoder(record).u32(*removal.shard);
+  if (version == kKilledRemovalVersion) Encoder(record).u32(removal.delay.wait_ms);
   return record;
 }
 
 bool decode(std::string_view bytes, Removal& removal) {
   Decoder in(bytes);
   const std::uint8_t version = in.u8();
-  removal.expired = version == kExpiredRemovalVersion;
-  if (version < kRemovalVersion || version > kShardRemovalVersion) return false;
+  removal.delay.starts = version == kExpiredRemovalVersion || version == kKilledRemovalVersion;
+  if (version < kRemovalVersion || version > kKilledRemovalVersion) return false;
   removal.lease = LeaseId(in.u64());
   removal.kind = static_cast<KeyRange::Kind>(in.u8());
   removal.begin = in.bytes();
@@ -70,6 +81,7 @@ bool decode(std::string_view bytes, Removal& removal) {
   removal.sequence = Sequence(in.u64());
   removal.last_batch = Index(in.u64());
   if (version == kShardRemovalVersion) removal.shard = in.u32();
+  if (version == kKilledRemovalVersion) removal.delay.wait_ms = in.u32();
   return in.complete() && removal.kind <= KeyRange::Kind::kToEnd;
 }
 
@@ -84,6 +96,25 @@ Error finished_already() {
 Error stopped(Error error, std::uint64_t deleted) {
   error.message += fmt::format("; {} keys had been deleted by then", deleted);
   error.outcome = Outcome::kUnknown;
+  return error;
+}
+
+Status check_outside(const Removal& removal, const KeyRange& range, Revision revision) {
+  const auto deleted = to_interval(removal.range());
+  const auto read = to_interval(range);
+  const auto precedes = [](const RuleInterval& a, const RuleInterval& b) {
+    return !a.end.empty() && a.end <= b.begin;
+  };
+  if (!removal.lease.is_zero() || revision <= removal.as_of || !deleted || !read ||
+      precedes(*deleted, *read) || precedes(*read, *deleted)) {
+    return Status::success();
+  }
+  Error error = make_error(ErrorCode::kInvalidArgument,
+                           "revision {} is in the middle of a large delete, and has only some of "
+                           "its keys: revision {} is the last one before that delete",
+                           revision, removal.as_of);
+  error.cause = ErrorCause::kPartialDelete;
+  error.revision = removal.as_of;
   return error;
 }
 
@@ -143,8 +174,9 @@ std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, LeaseEnd how
   // If everything fits in one entry, keys go before locks: existing logs depend on that order.
   // Otherwise locks go first, so that waiters need not wait until all keys are deleted.
   const bool fits_one_entry = ended.attached_keys <= keys_.changes_left();
-  Removal removal{.lease = ended.id,
-                  .expired = how == LeaseEnd::kExpired && keys_.level() >= kLockTermsLevel};
+  Removal removal{.lease = ended.id};
+  if (how == LeaseEnd::kExpired && keys_.level() >= kLockTermsLevel) removal.delay = kOwnDelay;
+  if (how == LeaseEnd::kKilled) removal.delay = Delay::awaiting(ended.ttl);
   const std::size_t erased = fits_one_entry ? erase_keys(removal, ended.attached_keys) : 0;
   leave_locks(removal, now_ms);
   if (erased == ended.attached_keys && leases_.claim_count(ended.id) == 0) return std::nullopt;
@@ -153,6 +185,12 @@ std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, LeaseEnd how
     erase_keys(removal, keys_.changes_left());
   }
   return add(std::move(removal), at);
+}
+
+bool Removals::let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms) {
+  if (how == LeaseEnd::kKilled) return false;
+  const bool had_locks = locks_.let_go(lease, how, now_ms);
+  return groups_.let_go(lease, how) || had_locks;
 }
 
 void Removals::reply_to(const Unfinished& removal, const RequestNumber& request) {
@@ -182,9 +220,42 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   }
   result.revision = keys_.revision();
   sessions_.replace(next.session, next.sequence, result);
+  if (next.lease.is_zero() && keys_.level() >= kDeleteSpansLevel) {
+    const Removal span{
+        .kind = next.kind, .begin = next.begin, .end = next.end, .as_of = next.as_of};
+    writer_.put(Table::kMeta, span_key(result.revision) + number_key(removal.number), encode(span));
+  }
   writer_.erase(Table::kMeta, removal_key(removal.number));
   removals_.erase(found);
   return result;
+}
+
+Status Removals::check_whole(const KeyRange& range, Revision revision) const {
+  // One key is whole at any revision. The read itself refuses a revision that it lacks.
+  if (range.kind == KeyRange::Kind::kSingle || revision < keys_.compacted() ||
+      revision > keys_.revision()) {
+    return Status::success();
+  }
+  const auto at = writer_.tables().seek(Table::kMeta, span_key(revision.next()));
+  for (; at->valid() && at->key().starts_with(kSpanPrefix); at->next()) {
+    Removal span;
+    if (!decode(at->value(), span)) unreadable_record(Table::kMeta, at->key());
+    if (Status status = check_outside(span, range, revision); !status.ok()) return status;
+  }
+  for (const auto& [number, removal] : removals_) {
+    if (Status status = check_outside(removal, range, revision); !status.ok()) return status;
+  }
+  return Status::success();
+}
+
+void Removals::compact_spans() {
+  if (keys_.level() < kDeleteSpansLevel) return;
+  const std::string kept = span_key(keys_.compacted().next());
+  for (int i = 0; i < kSpansCompactedMax; ++i) {
+    const auto at = writer_.tables().seek(Table::kMeta, kSpanPrefix);
+    if (!at->valid() || at->key() >= kept) return;
+    writer_.erase(Table::kMeta, std::string(at->key()));
+  }
 }
 
 Status Removals::check_guard(const Removal& removal) const {
@@ -282,12 +353,11 @@ std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
 }
 
 void Removals::leave_locks(const Removal& removal, std::uint64_t now_ms) {
-  const auto delay = removal.expired ? Locks::Delay::kStart : Locks::Delay::kSkip;
   for (const LockName& name : leases_.claims(removal.lease, keys_.changes_left())) {
     if (keys_.changes_left() == 0) return;
-    locks_.leave(name, removal.lease, delay, now_ms);
+    locks_.leave(name, removal.lease, removal.delay, now_ms);
   }
-  groups_.drop(removal.lease, delay);
+  groups_.drop(removal.lease, removal.delay);
 }
 
 }  // namespace coord::service

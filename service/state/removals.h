@@ -7,6 +7,9 @@
 // is ordered after it: from kLargeStateLevel on, a key is deleted ahead of its batch before a write
 // can change it, so each key's history is linearizable. Access rights are checked once, for the
 // whole range, at the start.
+//
+// The revisions between a range removal's first and last batch show a part of the range. From
+// kDeleteSpansLevel on, that span is stored until it is compacted, so that a read can refuse it.
 #pragma once
 
 #include <cstdint>
@@ -29,8 +32,8 @@ namespace coord::service {
 
 // The progress of a removal.
 struct Removal {
-  LeaseId lease{};       // the lease that ended; zero: a range removal
-  bool expired = false;  // that lease's holds start their delays; never below kLockTermsLevel
+  LeaseId lease{};  // the lease that ended; zero: a range removal
+  Delay delay{};    // of that lease's holds; none below kLockTermsLevel
   KeyRange::Kind kind = KeyRange::Kind::kToEnd;
   std::string begin{};
   std::string end{};
@@ -67,6 +70,9 @@ class Removals {
   // remain.
   std::optional<Unfinished> erase(const LeaseRecord& ended, LeaseEnd how, Index at,
                                   std::uint64_t now_ms);
+  // Ends the waits for the lease's broken holds, unless it was only killed. Returns whether there
+  // was one.
+  bool let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms);
   // Makes the final result the session's reply to this request.
   void reply_to(const Unfinished& removal, const RequestNumber& request);
 
@@ -79,6 +85,11 @@ class Removals {
   const Removal* take_early(std::string_view key);
   // The change_cost() of that, or zero if no removal has yet to delete the key.
   std::size_t early_cost(std::string_view key) const;
+
+  // Errors: kInvalidArgument, if a removal had deleted only a part of the range at that revision.
+  Status check_whole(const KeyRange& range, Revision revision) const;
+  // Erases some of the spans that are compacted.
+  void compact_spans();
 
   // True if a removal of that lease's keys is in progress.
   bool has(LeaseId lease) const;

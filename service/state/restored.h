@@ -7,6 +7,9 @@
 //
 // The members are restored independently, at different times, and must agree. So the restore only
 // leaves a record, and the first command in the new log supplies the time.
+//
+// A cluster that is founded from a cluster file starts likewise, because it may replace another at
+// the same addresses: see Command.startsFromClock.
 #pragma once
 
 #include <cstdint>

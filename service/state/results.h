@@ -11,6 +11,7 @@
 #include "raft/base/types.h"
 #include "schema/model.h"
 #include "schema/tree.h"
+#include "service/state/locks/delay.h"
 
 namespace coord::service {
 
@@ -211,6 +212,9 @@ struct LockHolder {
   std::uint64_t since_ms = 0;
   LockTerms terms = {};
   std::uint64_t until_ms = 0;  // of a former holder: the State::clock_ms() at which its delay ends
+  std::uint32_t wait_ms = 0;   // of that, the wait for it to let go; zero once it has
+
+  Stopping stopping() const { return {until_ms, wait_ms, terms.delay_ms}; }
 };
 struct LockRecord {
   LockName name;

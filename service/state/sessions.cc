@@ -1,5 +1,6 @@
 #include "service/state/sessions.h"
 
+#include <algorithm>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -13,6 +14,7 @@ namespace coord::service {
 namespace {
 
 constexpr std::uint8_t kSessionsVersion = 1;
+constexpr std::uint8_t kFingerprintsVersion = 2;
 
 Error no_session(LeaseId id) {
   return make_error(ErrorCode::kSessionExpired, "there is no session {}", id);
@@ -46,7 +48,15 @@ std::optional<WriteResult> Sessions::lookup(const RequestNumber& request, Revisi
   }
   raise_floor(request.session, *session, request.first_outstanding);
   const auto reply = session->replies.find(request.sequence);
-  if (reply != session->replies.end()) return reply->second.result;
+  if (reply != session->replies.end()) {
+    const std::uint32_t first = reply->second.fingerprint;
+    if (first == request.fingerprint || first == 0 || request.fingerprint == 0)
+      return reply->second.result;
+    return WriteResult{now, make_error(ErrorCode::kInvalidArgument,
+                                       "session {} has used the number {} for another request",
+                                       request.session, request.sequence)
+                                .because(ErrorCause::kNumberReused)};
+  }
   if (auto error = admit(*session, request)) return WriteResult{now, std::move(*error)};
   return std::nullopt;
 }
@@ -109,7 +119,7 @@ void Sessions::remember(const RequestNumber& request, const WriteResult& result)
   const auto known = sessions_.find(request.session);
   if (known == sessions_.end()) return;
   ReplyCache& session = known->second;
-  Reply reply{result, weight(result)};
+  Reply reply{result, weight(result), request.fingerprint};
   session.bytes += reply.bytes;
   digest_.mix(request.session.value());
   digest_.mix(request.sequence.value());
@@ -124,7 +134,7 @@ void Sessions::replace(LeaseId session, Sequence sequence, const WriteResult& re
   const auto reply = known->second.replies.find(sequence);
   if (reply == known->second.replies.end()) return;
   known->second.bytes -= reply->second.bytes;
-  reply->second = {result, weight(result)};
+  reply->second = {result, weight(result), reply->second.fingerprint};
   known->second.bytes += reply->second.bytes;
   digest_.mix(reply->second.bytes);
   mark_dirty(session, known->second);
@@ -148,10 +158,14 @@ void Sessions::save() {
     if (known == sessions_.end() || !std::exchange(known->second.dirty, false)) continue;
     record.clear();
     Encoder out(record);
-    out.u8(kSessionsVersion).u64(known->second.floor.value());
+    const bool has_fingerprints = std::ranges::any_of(
+        known->second.replies, [](const auto& reply) { return reply.second.fingerprint != 0; });
+    out.u8(has_fingerprints ? kFingerprintsVersion : kSessionsVersion);
+    out.u64(known->second.floor.value());
     out.u32(static_cast<std::uint32_t>(known->second.replies.size()));
     for (const auto& [sequence, reply] : known->second.replies) {
       out.u64(sequence.value());
+      if (has_fingerprints) out.u32(reply.fingerprint);
       encode_result(reply.result, record);
     }
     tables_.put(Table::kSessions, number_key(id.value()), record);
@@ -163,15 +177,17 @@ void Sessions::load() {
   for (; cursor->valid(); cursor->next()) {
     ReplyCache& session = sessions_[LeaseId(number_of_key(cursor->key()))];
     Decoder in(cursor->value());
-    bool readable = in.u8() == kSessionsVersion;
+    const std::uint8_t version = in.u8();
+    bool readable = version == kSessionsVersion || version == kFingerprintsVersion;
     session.floor = Sequence(in.u64());
     for (std::uint32_t left = in.u32(); left > 0 && readable; --left) {
       const Sequence sequence(in.u64());
+      const std::uint32_t fingerprint = version == kFingerprintsVersion ? in.u32() : 0;
       WriteResult result;
       readable = decode_result(in, result);
       const std::size_t bytes = weight(result);
       session.bytes += bytes;
-      session.replies.emplace(sequence, Reply{std::move(result), bytes});
+      session.replies.emplace(sequence, Reply{std::move(result), bytes, fingerprint});
     }
     if (!readable || !in.complete()) unreadable_record(Table::kSessions, cursor->key());
   }

@@ -25,6 +25,7 @@ struct RequestNumber {
   LeaseId session;
   Sequence sequence;
   Sequence first_outstanding;
+  std::uint32_t fingerprint = 0;  // Write.fingerprint; zero matches any
 };
 
 class Sessions {
@@ -38,6 +39,7 @@ class Sessions {
   // kSessionExpired: this attempt was not applied. An earlier one may have been, and the client
   //   must keep track of whether it sent one.
   // kReplyDiscarded: the request was acknowledged, so its first attempt may have been applied.
+  // kInvalidArgument: the reply with that number is to another request.
   // kOverloaded: the session has too many unacknowledged replies.
   std::optional<WriteResult> lookup(const RequestNumber& request, Revision now);
   bool was_answered(LeaseId session, Sequence sequence) const;
@@ -63,6 +65,7 @@ class Sessions {
   struct Reply {
     WriteResult result;
     std::size_t bytes = 0;
+    std::uint32_t fingerprint = 0;
   };
   struct ReplyCache {
     Sequence floor;  // every lower sequence has been acknowledged
@@ -89,6 +92,7 @@ class Sessions {
 //
 //   version u8, floor u64, replies u32 times (sequence u64, result)
 //
+// If a reply has a fingerprint, the version is 2, and a fingerprint u32 follows each sequence.
 // A result is revision u64, kind u8, then the fields of that kind, as listed by the visit()
 // functions in sessions.cc. An optional is prefixed with a u8, a list with a u32.
 

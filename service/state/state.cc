@@ -176,7 +176,8 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     case schema::Command::PUBLISH_MEMBER:
       return members_.publish(applied_.index, command.getPublishMember(), origin_.level);
     case schema::Command::COMPACT:
-      return keys_.compact(Revision(command.getCompact()));
+      keys_.compact(Revision(command.getCompact()));
+      return removals_.compact_spans();
     case schema::Command::GO_ON: {
       const Unfinished removal{command.getGoOn()};
       const auto known = removals_.all().find(removal.number);
@@ -186,8 +187,13 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
       if (results != nullptr) results->writes.push_back(std::move(result));
       return;
     }
-    case schema::Command::RAISE_LEVEL:
-      return raise_level(entry, command.getRaiseLevel(), command.getStampMs());
+    case schema::Command::RAISE_LEVEL: {
+      const bool is_empty = keys_.revision().is_zero();
+      raise_level(entry, command.getRaiseLevel(), command.getStampMs());
+      if (is_empty && level() >= kClockStartLevel && command.getStartsFromClock())
+        start_from_clock(command.getStampMs(), {.skip = 1});
+      return;
+    }
     case schema::Command::AUTH: {
       const Status status = apply_auth(command.getAuth());
       if (results != nullptr && !status.ok()) results->failure = status.error();
@@ -200,6 +206,7 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     case schema::Command::ADVANCE_LOCKS:
       groups_.advance();
       locks_.advance(now_ms_);
+      jobs_.advance();
       if (keys_.revision() >= stop_at_) return;
       return keys_.expire({.bytes = limits::kExpiredBytesMax});
     case schema::Command::SWEEP_NODES:
@@ -284,9 +291,12 @@ void State::Impl::finish_restore(const raft::Entry& entry, std::uint64_t stamp_m
   is_just_restored_ = false;
   const std::uint16_t level = std::exchange(origin_.level, restored.level);
   raise_level(entry, level, stamp_ms);
-  if (restored.skip == 0) return;
-  keys_.skip_to(Revision(first_number_after(keys_.revision().value(), stamp_ms, restored)));
-  last_sequential_ = first_number_after(last_sequential_, stamp_ms, restored);
+  if (restored.skip != 0) start_from_clock(stamp_ms, restored);
+}
+
+void State::Impl::start_from_clock(std::uint64_t stamp_ms, const RestoredRecord& start) {
+  keys_.skip_to(Revision(first_number_after(keys_.revision().value(), stamp_ms, start)));
+  last_sequential_ = first_number_after(last_sequential_, stamp_ms, start);
   std::string record;
   encode(RestoredAtRecord{keys_.revision().value()}, record);
   writer_.put(Table::kMeta, kRestoredAtKey, record);
@@ -395,6 +405,14 @@ Revision State::restored_at() const {
   if (!bytes) return Revision();
   return Revision(read_record<RestoredAtRecord>(Table::kMeta, kRestoredAtKey, *bytes).revision);
 }
+Revision State::founded_at() const {
+  return epoch() == 0 ? std::max(restored_at(), Revision(1)) : Revision(1);
+}
+bool State::is_new() const {
+  const auto bytes = impl_->tables().get(Table::kMeta, kRestoredKey);
+  if (!bytes) return revision().is_zero();
+  return read_record<RestoredRecord>(Table::kMeta, kRestoredKey, *bytes).level == 1;
+}
 const Origin& State::origin() const {
   return impl_->origin();
 }
@@ -470,7 +488,7 @@ Result<Revision> State::revision_at(std::uint64_t time_ms) const {
 
 Result<Revision> State::certain_revision_at(std::uint64_t time_ms, std::uint64_t now_ms) const {
   auto found = revision_at(time_ms);
-  const HistoryEnds ends{.raised_ms = impl_->raised_ms(),
+  const HistoryEnds ends{.raised_ms = compacted() <= founded_at() ? impl_->raised_ms() : 0,
                          .last_command = {clock_ms() + lease_time().offset_ms, clock_ms()},
                          .now_ms = now_ms};
   if (!found || is_time_certain(impl_->keys(), *found, time_ms, ends)) return found;
@@ -501,6 +519,10 @@ std::vector<LeaseRecord> State::leases(const LeaseQuery& query) const {
 
 std::size_t State::lease_count() const {
   return impl_->leases().count();
+}
+
+Status State::check_whole_deletes(const KeyRange& range, Revision revision) const {
+  return impl_->removals().check_whole(range, revision);
 }
 
 bool State::holds(schema::Compare::Reader compare) const {
@@ -565,6 +587,7 @@ std::size_t State::lock_names(const LockTerms& terms) const {
 }
 
 std::optional<std::uint64_t> State::locks_due_ms() const {
+  if (impl_->jobs().is_due()) return 0;
   auto first = impl_->locks().due_ms();
   for (const auto& due : {impl_->groups().due_ms(), impl_->keys().due_ms()}) {
     if (due) first = std::min(*due, first.value_or(UINT64_MAX));

@@ -205,9 +205,13 @@ class State {
 
   Revision revision() const;
   Revision compacted() const;  // the oldest revision that can be read; zero: all of them
-  // The first revision after the last restore; zero: none. A client may have seen changes before it
-  // that the backup lacked.
+  // The first revision after the last restore or start from the clock; zero: none. A client may
+  // have seen changes before it that this cluster never had.
   Revision restored_at() const;
+  // The revision of the empty state at which the cluster began.
+  Revision founded_at() const;
+  // Whether no cluster has run on this state: it is empty, or was imported from another system.
+  bool is_new() const;
   std::uint64_t epoch() const;
   std::uint16_t level() const;  // the feature level in force
   // Below level 2, members may store different records for the same content.
@@ -239,6 +243,8 @@ class State {
 
   // Errors: kEmptyKey, kReversedRange, kFutureRevision, kCompacted.
   Result<RangeResult> range(const RangeQuery& query) const;
+  // Read.wholeDeletes in schema/coord.capnp.
+  Status check_whole_deletes(const KeyRange& range, Revision revision) const;
   // Whether a transaction would find the comparison true now.
   bool holds(schema::Compare::Reader compare) const;
 
@@ -320,7 +326,7 @@ class State {
   bool lease_only_waits(LeaseId lease) const;
   // How many names the request with these terms has.
   std::size_t lock_names(const LockTerms& terms) const;
-  // The clock_ms() from which Command.advanceLocks has work to do: on a lock, a group or a key.
+  // The clock_ms() from which Command.advanceLocks has work to do: on a lock, group, job or key.
   std::optional<std::uint64_t> locks_due_ms() const;
   // Locks (or elections) whose name starts with `prefix`, after `cursor`, at most `limit`.
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,

@@ -129,8 +129,7 @@ Result<OperationResult> Txn::operate(schema::Operation::Reader operation, std::s
     case schema::Operation::DELETE:
       return as_operation(erase(operation.getDelete()));
     case schema::Operation::INCREMENT:
-      return as_operation(
-          increment(operation.getIncrement(), LeaseId(operation.getIncrement().getLease())));
+      return as_operation(increment(operation.getIncrement()));
     case schema::Operation::EXPIRING:
       if (keys_.level() < kKeyTtlLevel) break;
       return expiring(operation.getExpiring());
@@ -258,6 +257,13 @@ Result<DeleteResult> Txn::erase(schema::Delete::Reader erase) {
   if (!deletion.status().ok()) return deletion.status().error();
   for (const std::string& key : deletion.keys()) draft_.erase(key);
   return deletion.take_result();
+}
+
+Result<std::int64_t> Txn::increment(schema::Increment::Reader request) {
+  const bool keeps_expiry = request.getLease() == 0 && keys_.level() >= kKeptExpiryLevel;
+  const auto current = keeps_expiry ? draft_.find(to_view(request.getKey())) : std::nullopt;
+  if (current) return increment(request, current->lease, current->expires_ms);
+  return increment(request, LeaseId(request.getLease()), 0);
 }
 
 Result<std::int64_t> Txn::increment(schema::Increment::Reader increment, LeaseId lease,

@@ -41,8 +41,9 @@ class Txn {
   Result<PutResult> put(schema::Put::Reader put, std::uint64_t expires_ms = 0);
   Result<PutContents> contents_of(schema::Put::Reader put);
   Result<DeleteResult> erase(schema::Delete::Reader erase);
+  Result<std::int64_t> increment(schema::Increment::Reader request);
   Result<std::int64_t> increment(schema::Increment::Reader increment, LeaseId lease,
-                                 std::uint64_t expires_ms = 0);
+                                 std::uint64_t expires_ms);
   Result<OperationResult> expiring(schema::Expiring::Reader request);
   Result<std::string> sequential_put(schema::SequentialPut::Reader put);
 

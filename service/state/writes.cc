@@ -41,12 +41,21 @@ WriteResult withheld(const WriteResult& result) {
   return {result.revision, std::move(error)};
 }
 
+// An ending of a newer version counts as the safest one.
+LeaseEnd lease_end_of(schema::Write::Reader revoke, std::uint16_t level) {
+  if (level < kBreakWaitLevel || revoke.getEnding() == schema::LeaseEnding::REVOKE)
+    return LeaseEnd::kRevoked;
+  return revoke.getEnding() == schema::LeaseEnding::KILL_AT_ONCE ? LeaseEnd::kKilledAtOnce
+                                                                 : LeaseEnd::kKilled;
+}
+
 }  // namespace
 
 WriteResult State::Impl::apply_write(schema::Write::Reader write) {
   if (write.getSession() == 0) return execute(write);
   return apply_in_session(write, {LeaseId(write.getSession()), Sequence(write.getSequence()),
-                                  Sequence(write.getFirstOutstanding())});
+                                  Sequence(write.getFirstOutstanding()),
+                                  level() >= kFingerprintLevel ? write.getFingerprint() : 0});
 }
 
 WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
@@ -68,7 +77,11 @@ WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
     }
   }
   // Before the rights are checked: a retry gets its original reply even if they were revoked since.
-  if (auto answer = sessions_.lookup(request, keys_.revision())) return std::move(*answer);
+  if (auto answer = sessions_.lookup(request, keys_.revision())) {
+    const Error* error = std::get_if<Error>(&answer->value);
+    if (error != nullptr && error->code == ErrorCode::kSessionExpired) let_go_after_kill(write);
+    return std::move(*answer);
+  }
   if (write.isTree() && sessions_.was_overtaken(request)) {
     return {keys_.revision(),
             make_error(ErrorCode::kReplyDiscarded,
@@ -86,6 +99,26 @@ WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
   }
   sessions_.remember(request, result);
   return result;
+}
+
+// A holder whose session was killed may number its release in that session.
+void State::Impl::let_go_after_kill(schema::Write::Reader write) try {
+  if (level() < kBreakWaitLevel || !check_accesses(write).ok()) return;
+  if (write.isLockRelease()) {
+    const auto release = write.getLockRelease();
+    if (const auto name = to_lock_name(release.getLock()); name.ok())
+      locks_.let_go(*name, LeaseId(release.getLease()), LockToken(release.getToken()), now_ms_);
+  } else if (write.isJob() && write.getJob().isFinish()) {
+    const auto job = write.getJob();
+    locks_.let_go({.name = std::string(to_view(job.getName()))}, LeaseId(job.getLease()),
+                  LockToken(job.getFinish().getToken()), now_ms_);
+  } else if (write.isGroup() && write.getGroup().isRelease()) {
+    groups_.let_go(write.getGroup());
+  } else if (write.isLeaseRevoke() && write.getLeaseRevoke() == write.getSession()) {
+    removals_.let_go(LeaseId(write.getLeaseRevoke()), lease_end_of(write, level()), now_ms_);
+  }
+} catch (const kj::Exception&) {
+  // The write fails in any case.
 }
 
 WriteResult State::Impl::execute(schema::Write::Reader write) {
@@ -322,7 +355,7 @@ Result<Value> State::Impl::revoke(schema::Write::Reader write) {
                            .lease = lease,
                            .by_session = LeaseId(write.getSession())});
   }
-  const auto left = leases_.revoke(lease, applied_.index, now_ms_);
+  const auto left = leases_.revoke(lease, lease_end_of(write, level()), applied_.index, now_ms_);
   if (!left.ok()) return left.error();
   return *left ? Value(**left) : Value(LeaseRevokeResult());
 }
@@ -399,9 +432,7 @@ Result<LockCancelResult> State::Impl::lock_cancel(schema::LockCancel::Reader can
 Result<LockBreakResult> State::Impl::lock_break(schema::LockBreak::Reader request) {
   const auto name = to_lock_name(request.getLock());
   if (!name.ok()) return name.error();
-  const auto delay = request.getSkipDelay() ? Locks::Delay::kSkip : Locks::Delay::kStart;
-  return if_ok<LockBreakResult>(
-      locks_.break_hold(*name, LockToken(request.getToken()), delay, now_ms_));
+  return if_ok<LockBreakResult>(locks_.break_hold(*name, request, now_ms_));
 }
 
 Result<ProclaimResult> State::Impl::proclaim(schema::Proclaim::Reader proclaim) {

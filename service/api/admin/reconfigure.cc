@@ -63,7 +63,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
     return make_error(ErrorCode::kMemberExists, "the cluster has a member named '{}' already",
                       wanted_name);
   }
-  if (Status status = LevelGate::check_newcomer(address, found); !status.ok()) return status;
+  if (Status status = api.levels.check_newcomer(address, found); !status.ok()) return status;
   if (configuration.contains(found.member)) return {};
   if (api.deps.state.was_removed(found.member)) {
     return make_error(ErrorCode::kMemberRemoved,

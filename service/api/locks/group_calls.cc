@@ -122,6 +122,7 @@ bool encode_shards(const GroupRecord& group, std::uint64_t now_ms, std::size_t l
     entry.setWanted(shard.wanted);
     if (shard.wanted) entry.setWantedMs(now_ms - std::min(shard.wanted_at_ms, now_ms));
     entry.setDelayMs(static_cast<std::uint32_t>(shard.until_ms - std::min(shard.until_ms, now_ms)));
+    entry.setStopping(shard.stopping().is_awaited(now_ms));
     entry.setTrouble(troubled.trouble);
     entry.setLentBy(shard.setback.lender.value());
     entry.setTroubleMs(troubled.ms);

@@ -74,7 +74,7 @@ Result<std::size_t> HoldHistory::read(schema::Lock::HistoryParams::Reader params
   if (!newer->cursor.empty()) out.setCursor(to_data(cursor));
   auto holds = out.initHolds(list_size(ends.size()));
   for (unsigned i = 0; i < holds.size(); ++i) describe(ends[i], holds[i]);
-  if (state_.compacted() > Revision(1)) {
+  if (state_.compacted() > state_.founded_at()) {
     // A restored cluster has no change until its first write.
     const std::uint64_t since_ms = state_.time_of(state_.compacted());
     out.setSinceMs(since_ms != 0 ? since_ms : state_.origin().time_ms);

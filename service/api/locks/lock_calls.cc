@@ -62,7 +62,8 @@ std::size_t answer_show(const Context& api, LockShowCall& call) {
   if (is_leaderless(*lock)) {
     refuse(api, call,
            make_error(ErrorCode::kNoLeaderElected,
-                      "the election {} has no leader until the delay of the last one is over",
+                      "the election {} has no leader until the last one has stopped, and its "
+                      "delay is over",
                       name.name));
   } else {
     auto out = respond(api, call);
@@ -113,6 +114,7 @@ std::string encode_job(const Context& api, const Jobs::ByName::value_type& named
   out.setExpectEveryMs(job.expect_every_ms);
   out.setDoneMs(job.done_ms);
   out.setRunCount(job.runs);
+  out.setOlderIds(job.older_ids());
   std::vector<RunRecord> runs;
   while (runs.size() < limit && !from.empty()) {
     auto run = api.deps.state.jobs().find_run(name, from);
@@ -198,7 +200,7 @@ rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, Caller
   auto out = respond(api, call);
   const LockStanding standing = api.deps.state.lock_standing(name, lease);
   encode(standing, out.initResult());
-  const auto run = api.deps.state.jobs().find_run(name.name, view(params.getRun()));
+  const auto run = api.deps.state.jobs().recall_run(name.name, view(params.getRun()));
   if (run && !name.election) encode(*run, out.getResult().initRun());
   if (!std::holds_alternative<Queued>(standing)) co_return;
   auto blockers = api.deps.state.lock_blockers({.names = {name}, .lease = lease});

@@ -24,6 +24,7 @@ constexpr int kEvictingShareOfDeadline = 4;
 struct EvictionSearch {
   Context& api;
   std::string user;
+  bool skips_delay;
   LeaseId after;
   std::string after_group = {};
   bool done = false;
@@ -80,12 +81,17 @@ struct EvictionSearch {
   std::map<Index, bool> verdicts = {};
 
   void fill(capnp::List<schema::Write>::Builder writes) const {
-    for (unsigned i = 0; i < leases.size(); ++i) writes[i].setLeaseRevoke(leases[i].value());
+    for (unsigned i = 0; i < leases.size(); ++i) {
+      writes[i].setLeaseRevoke(leases[i].value());
+      writes[i].setEnding(skips_delay ? schema::LeaseEnding::KILL_AT_ONCE
+                                      : schema::LeaseEnding::KILL);
+    }
     for (unsigned i = 0; i < shards.size(); ++i) {
       writes[i].initGroup().setName(to_data(group_name));
       auto request = writes[i].getGroup().initBreakShard();
       request.setNumber(shards[i]);
-      request.setSkipDelay(true);
+      // Before the upgrade is finished, only skipDelay ends the wait for a worker's id.
+      request.setSkipDelay(skips_delay || !api.levels.is_finished());
     }
   }
 };
@@ -115,6 +121,7 @@ rpc::Task<void> serve_evict(Context& api, Flow& flow, EvictCall call, schema::Kv
   const Instant pause = began + (deadline - began) / kEvictingShareOfDeadline;
   EvictionSearch search{.api = api,
                         .user = std::string(view(params.getUser())),
+                        .skips_delay = params.getSkipDelay(),
                         .after = LeaseId(params.getCursor().getLease()),
                         .after_group = std::string(view(params.getCursor().getGroup()))};
   Status status = validate_user_name(search.user);

@@ -78,8 +78,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
                                 .flow = &flow,
                                 .bytes = size.wordCount * sizeof(capnp::word),
                                 .may_share = size.capCount == 0};
-  // Until the cluster is open, a leader of 0.8 may delay any write while it raises the level.
-  bool may_queue = request.is_bulk || !api.levels.has_risen();
+  bool may_queue = request.is_bulk;
   std::optional<OwnResults> own;
   for (const WritePlan& write : request.plan().writes()) {
     may_queue = may_queue || write.may_be_bulk();

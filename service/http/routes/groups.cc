@@ -48,7 +48,7 @@ void write_group(JsonWriter& json, schema::GroupInfo::Reader group) {
     json.number("trouble_ms", shard.getTroubleMs());
     json.optional_bytes("reason", view(shard.getReason()));
     json.optional_bytes("worker_id", view(shard.getWorkerId()));
-    json.optional_id("lent_by", shard.getLentBy());
+    json.optional_id("lent_by", shard.getLentBy()).boolean("stopping", shard.getStopping());
     json.end_object();
   }
   json.end_array();

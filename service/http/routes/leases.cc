@@ -212,6 +212,11 @@ rpc::Task<Response> revoke_lease(Exchange& exchange) {
   SingleWrite call(exchange);
   call.read_options();
   call.write().setLeaseRevoke(id);
+  if (exchange.arguments->flag("kill")) {
+    call.write().setEnding(exchange.arguments->flag("skip_delay")
+                               ? schema::LeaseEnding::KILL_AT_ONCE
+                               : schema::LeaseEnding::KILL);
+  }
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   auto failure = co_await call.send(schema::WriteResult::LEASE_REVOKE);
   if (failure) co_return *std::move(failure);
@@ -221,11 +226,13 @@ rpc::Task<Response> revoke_lease(Exchange& exchange) {
 
 // The request's timeout applies to each step.
 rpc::Task<Response> evict_user(Exchange& exchange) {
+  const bool skip_delay = exchange.arguments->flag("skip_delay");
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   std::uint64_t leases = 0;
   std::uint64_t shards = 0;
   for (auto call = exchange.services().getLease().evictRequest();;) {
     call.setUser(to_text(exchange.captures.front()));
+    call.setSkipDelay(skip_delay);
     call.setDeadlineMs(exchange.deadline_ms);
     const auto reply = co_await call.send();
     if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);

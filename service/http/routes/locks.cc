@@ -43,7 +43,8 @@ void write_holders(JsonWriter& json, std::string_view name,
     json.number("pid", holder.getPid()).bytes("name", view(holder.getName()));
     json.text("mode", name_of(holder.getMode())).number("take", holder.getTake());
     json.number("name_count", holder.getNames()).number("delay_ms", holder.getDelayMs());
-    json.optional_text("user", view(holder.getUser())).end_object();
+    json.optional_text("user", view(holder.getUser()));
+    json.boolean("stopping", holder.getStopping()).end_object();
   }
   json.end_array();
 }

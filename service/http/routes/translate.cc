@@ -1,5 +1,6 @@
 #include "service/http/routes/translate.h"
 
+#include <capnp/message.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -7,6 +8,7 @@
 #include <utility>
 
 #include "raft/base/ascii.h"
+#include "raft/base/hash.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
@@ -47,6 +49,35 @@ bool parse_idempotency_key(std::string_view text, schema::Write::Builder out) {
   out.setSequence(parse_number(text).value_or(0));
   out.setFirstOutstanding(out.getSequence());
   return out.getSession() != 0 && out.getSequence() != 0;
+}
+
+// Cap'n Proto's canonical form is the same for any order of the arguments, and in any version.
+std::uint32_t canonical_hash(schema::Write::Reader write) {
+  const auto words = capnp::canonicalize(write);
+  const auto bytes = words.asChars();
+  return std::max(static_cast<std::uint32_t>(hash64({bytes.begin(), bytes.size()})), 1u);
+}
+
+// Leaves out what a retry may change: how it waits, and from which address it comes.
+std::uint32_t fingerprint_of(schema::Write::Reader write) {
+  const bool calls_job = write.isJob() && write.getJob().isCall();
+  if (!calls_job && !write.isLockAcquire() && !write.isLockAcquireWith() && !write.isLeaseGrant())
+    return canonical_hash(write);
+  capnp::MallocMessageBuilder message(static_cast<unsigned>(write.totalSize().wordCount + 1));
+  message.setRoot(write);
+  auto copy = message.getRoot<schema::Write>();
+  if (calls_job) {
+    auto call = copy.getJob().getCall();
+    call.setWait(false);
+    call.setElapsedMs(0);
+    call.disownResume();
+  } else if (copy.isLeaseGrant()) {
+    copy.getLeaseGrant().disownHost();
+  } else {
+    (copy.isLockAcquire() ? copy.getLockAcquire() : copy.getLockAcquireWith().getAcquire())
+        .setWait(false);
+  }
+  return canonical_hash(copy);
 }
 
 // An expired session has lost its replies, so an earlier attempt may have been applied.
@@ -236,14 +267,22 @@ void SingleWrite::read_options() {
   }
 }
 
+void SingleWrite::take_fingerprint() {
+  if (write_.getSession() != 0 && write_.getFingerprint() == 0)
+    write_.setFingerprint(fingerprint_of(write_));
+}
+
 rpc::Task<std::optional<Response>> SingleWrite::send(schema::WriteResult::Which expected) {
+  take_fingerprint();
   const bool numbered = write_.getSession() != 0;
   const Repetition repetition = numbered ? Repetition::kSafe : Repetition::kUnsafe;
   co_await exchange_.login->send(call_);
   const auto reply = call_.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), repetition);
   if (result().isFailure()) {
-    co_return Response(error_of_write(result().getFailure(), numbered), repetition);
+    const Error error = error_of_write(result().getFailure(), numbered);
+    if (error.cause == ErrorCause::kNumberReused) co_return reused_idempotency_key();
+    co_return Response(error, repetition);
   }
   if (result().which() != expected) co_return reused_idempotency_key();
   co_return std::nullopt;

@@ -136,6 +136,8 @@ class SingleWrite final {
   void read_options();
   schema::Write::Builder write() { return write_; }
 
+  // Sets a numbered write's fingerprint, unless it has one. send() calls it.
+  void take_fingerprint();
   // Returns the response if the write failed. Otherwise, result() is of the expected kind.
   rpc::Task<std::optional<Response>> send(schema::WriteResult::Which expected);
   // After send(). Empty if the call failed as a whole.

@@ -15,7 +15,9 @@ constexpr std::uint64_t kNoRevision = std::numeric_limits<std::uint64_t>::max();
 
 // Compares are joined by "and", while If-Match lists alternatives. This keeps only the alternative
 // that holds now. If the key changes before the write, the write fails, as it should.
-rpc::Task<Status> narrow(const Exchange& exchange, std::string_view key, EntityTags& tags) {
+rpc::Task<Status> narrow(const Exchange& exchange, std::string_view key, const EntityTags& tags,
+                         SingleWrite& conditional) {
+  conditional.take_fingerprint();  // a retry finds another revision
   DirectRead call(kCallStructBytes + key.size());
   call.params().setDeadlineMs(exchange.deadline_ms);
   auto read = call.params().initReads(1)[0];
@@ -28,7 +30,8 @@ rpc::Task<Status> narrow(const Exchange& exchange, std::string_view key, EntityT
   if (result.isFailure()) co_return decode(result.getFailure());
   const auto items = result.getRange().getItems();
   const std::uint64_t current = items.size() == 0 ? 0 : items[0].getModRevision();
-  tags.revisions.assign(1, tags.matches(current) ? current : kNoRevision);
+  auto compares = conditional.write().getTxn().getCompares();
+  compares[compares.size() - 1].setModRevision(tags.matches(current) ? current : kNoRevision);
   co_return Status::success();
 }
 
@@ -79,14 +82,10 @@ rpc::Task<Response> put_key(Exchange& exchange) {
   const std::string key = read_subject(exchange, "key");
   const Lifetime lifetime = read_lifetime(arguments);
   const bool previous = arguments.flag("previous");
-  Preconditions conditions = read_preconditions(exchange);
+  const Preconditions conditions = read_preconditions(exchange);
   SingleWrite call(exchange, key.size() + exchange.body.size());
   call.read_options();
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  if (has_alternatives(conditions)) {
-    const Status status = co_await narrow(exchange, key, *conditions.match);
-    if (!status.ok()) co_return status.error();
-  }
 
   const bool conditional = conditions.any() || lifetime.ttl;
   schema::Operation::Builder operation = nullptr;
@@ -98,6 +97,10 @@ rpc::Task<Response> put_key(Exchange& exchange) {
   put.setLease(lifetime.lease);
   put.setKeepLease(lifetime.keep);
   put.setWantPrevious(previous);
+  if (has_alternatives(conditions)) {
+    const Status status = co_await narrow(exchange, key, *conditions.match, call);
+    if (!status.ok()) co_return status.error();
+  }
   const auto expected = conditional ? schema::WriteResult::TXN : schema::WriteResult::PUT;
   auto failure = co_await call.send(expected);
   if (!failure && conditional) {
@@ -119,7 +122,7 @@ rpc::Task<Response> delete_keys(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   const Range range = read_deleted_range(arguments, read_subject(exchange, "key"));
   const bool previous = arguments.flag("previous");
-  Preconditions conditions = read_preconditions(exchange);
+  const Preconditions conditions = read_preconditions(exchange);
   const bool conditional = conditions.any();
   if (conditional && range.kind != Range::Kind::kSingle) {
     arguments.reject(conditions.match ? "If-Match" : "If-None-Match", "applies to one key only");
@@ -127,15 +130,15 @@ rpc::Task<Response> delete_keys(Exchange& exchange) {
   SingleWrite call(exchange, range.begin.size() + range.end.size());
   call.read_options();
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  if (has_alternatives(conditions)) {
-    const Status status = co_await narrow(exchange, range.begin, *conditions.match);
-    if (!status.ok()) co_return status.error();
-  }
 
   auto remove = conditional ? make_conditional(call.write(), range.begin, conditions).initDelete()
                             : call.write().initDelete();
   range.write_to(remove.initRange());
   remove.setWantPrevious(previous);
+  if (has_alternatives(conditions)) {
+    const Status status = co_await narrow(exchange, range.begin, *conditions.match, call);
+    if (!status.ok()) co_return status.error();
+  }
   const auto expected = conditional ? schema::WriteResult::TXN : schema::WriteResult::DELETE;
   auto failure = co_await call.send(expected);
   if (!failure && conditional) {

@@ -240,10 +240,11 @@ void LocalMembership::dialled_by_other_cluster(ClusterId other, const std::strin
 }
 
 // True if abandoning this cluster loses nothing: this process created it, and no client has written
-// to it. The cluster goes to revision 1 by itself.
+// to it. The cluster takes its first revision by itself.
 bool LocalMembership::is_a_new_cluster_of_one() const {
   if (!data_.is_new() || identity_.initial.size() != 1 || members_ != 1 || state_.configuration() ||
-      state_.revision() > Revision(1) || state_.lease_count() > 0 || state_.access().enabled()) {
+      state_.revision() > state_.founded_at() || state_.lease_count() > 0 ||
+      state_.access().enabled()) {
     return false;
   }
   const auto keys = state_.range({.range = {.kind = KeyRange::Kind::kPrefix}, .limit = 1});

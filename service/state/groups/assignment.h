@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "raft/base/types.h"
+#include "service/state/locks/delay.h"
 
 namespace coord::service {
 
@@ -30,6 +31,13 @@ struct Setback {
   std::uint8_t moves = 0;
 };
 
+// The former owner of a shard, until it has let go. From level 10 on: see locks/delay.h.
+struct FormerOwner {
+  LeaseId lease{};  // zero: there is no such wait
+  std::uint32_t wait_ms = 0;
+  std::uint32_t delay_ms = 0;
+};
+
 // A shard is owned, in the delay of its former owner, or free. Times are State::clock_ms().
 struct ShardRecord {
   LeaseId owner{};    // zero: none
@@ -43,15 +51,18 @@ struct ShardRecord {
   bool wanted = false;    // stays set until the hold ends, because the work may have stopped
   bool mirrored = false;  // its mirror key exists, possibly still for a former owner
   Setback setback{};
+  FormerOwner former{};
 
   bool is_kept() const { return !owner.is_zero() && !wanted; }
   bool is_lent() const { return !setback.lender.is_zero(); }  // then it has no `share`
   bool is_delayed() const { return until_ms != 0; }
   bool is_free() const { return owner.is_zero() && !is_delayed(); }
   bool is_waiting() const { return owner.is_zero() && share != 0; }
+  Stopping stopping() const { return {until_ms, former.wait_ms, former.delay_ms}; }
   void end_delay() {
     token = LockToken();
     until_ms = 0;
+    former = {};
   }
   void leave_share() {
     share = waits_until_ms = 0;

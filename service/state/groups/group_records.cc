@@ -9,13 +9,15 @@
 //       version u8, slots u32 times owner u64, token u64, wanted at u64 (ms), until u64 (ms),
 //       wanted u8, mirrored u8,
 //       from version 2: share u64, waits until u64 (ms), trouble u8, since u64 (ms), reason bytes,
-//       in version 3: failed token u64, first u64 (ms), last u64 (ms), lender u64, failed at u64,
-//       moves u8
+//       from version 3: failed token u64, first u64 (ms), last u64 (ms), lender u64, failed at u64,
+//       moves u8,
+//       in version 4: former owner u64, wait u32 (ms), delay u32 (ms)
 //   space u8 (8), share u64, name rest ->
 //       version u8, user added at u64, id rest
 //
 // Version 2 is written only for a record with a share or a mark, so only from level 6 on.
 // Version 3 is written only for a page with a setback, so only from level 7 on.
+// Version 4 is written only for a page with a former owner, so only from level 10 on.
 // A slot without a record is free. A worker's value is only in its mirror key.
 #include <algorithm>
 
@@ -29,6 +31,7 @@ namespace {
 constexpr std::uint8_t kGroupRecordVersion = 1;
 constexpr std::uint8_t kSharesVersion = 2;
 constexpr std::uint8_t kSetbacksVersion = 3;
+constexpr std::uint8_t kFormerOwnersVersion = 4;
 constexpr char kShardPageSpace = kGroupSpace + 2;
 constexpr char kShareSpace = kGroupSpace + 3;
 // Pages keep the number of writes small when thousands of holds end at once.
@@ -43,14 +46,20 @@ std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
   const std::size_t count = std::min(kPageSlots, group.slots.size() - number);
   const auto shards = std::span(group.slots).subspan(number, count);
   auto mark = group.marks.lower_bound(number);
-  const bool has_setback = std::ranges::any_of(
-      shards, [](const ShardRecord& shard) { return !shard.setback.failures.token.is_zero(); });
+  const bool has_former = std::ranges::any_of(
+      shards, [](const ShardRecord& shard) { return !shard.former.lease.is_zero(); });
+  const bool has_setback = has_former || std::ranges::any_of(shards, [](const ShardRecord& shard) {
+                             return !shard.setback.failures.token.is_zero();
+                           });
   const bool extended = has_setback || std::ranges::any_of(shards, &ShardRecord::share) ||
                         (mark != group.marks.end() && mark->first < number + count);
   const ShardMark unmarked;
   std::string record;
   Encoder out(record);
-  out.u8(has_setback ? kSetbacksVersion : extended ? kSharesVersion : kGroupRecordVersion);
+  out.u8(has_former    ? kFormerOwnersVersion
+         : has_setback ? kSetbacksVersion
+         : extended    ? kSharesVersion
+                       : kGroupRecordVersion);
   out.u32(static_cast<std::uint32_t>(count));
   for (const ShardRecord& shard : shards) {
     out.u64(shard.owner.value()).u64(shard.token.value());
@@ -65,6 +74,8 @@ std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
     const auto& [failures, lender, failed_at, moves] = shard.setback;
     out.u64(failures.token.value()).u64(failures.first_ms).u64(failures.last_ms);
     out.u64(lender.value()).u64(failed_at.value()).u8(moves);
+    if (has_former)
+      out.u64(shard.former.lease.value()).u32(shard.former.wait_ms).u32(shard.former.delay_ms);
   }
   return record;
 }
@@ -88,12 +99,13 @@ bool decode_shard_page(Decoder& in, std::uint8_t version, std::size_t page, Grou
         group.marks.emplace(static_cast<std::uint32_t>(number), mark);
       }
     }
-    if (version == kSetbacksVersion) {
+    if (version >= kSetbacksVersion) {
       shard.setback = {.failures = {LockToken(in.u64()), in.u64(), in.u64()},
                        .lender = LeaseId(in.u64()),
                        .failed_at = LeaseId(in.u64()),
                        .moves = in.u8()};
     }
+    if (version == kFormerOwnersVersion) shard.former = {LeaseId(in.u64()), in.u32(), in.u32()};
     if (shard.owner.is_zero()) continue;
     const auto worker = group.workers.find(shard.owner);
     if (worker == group.workers.end()) return false;
@@ -110,6 +122,12 @@ void Groups::load() {
   for (; at->valid() && at->key().front() < kJobSpace; at->next()) {
     if (!load_record(at->key(), at->value())) unreadable_record(Table::kLocks, at->key());
   }
+  for (const auto& [name, group] : groups_) {
+    for (std::uint32_t number = 0; number < group.shard_count; ++number) {
+      const LeaseId former = group.slots[number].former.lease;
+      if (!former.is_zero()) stopping_.emplace(former, name, number);
+    }
+  }
 }
 
 bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
@@ -120,7 +138,7 @@ bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
   GroupRecord& group = groups_[name];
   Decoder in(bytes);
   const std::uint8_t version = in.u8();
-  const std::uint8_t newest = space == kShardPageSpace ? kSetbacksVersion : kSharesVersion;
+  const std::uint8_t newest = space == kShardPageSpace ? kFormerOwnersVersion : kSharesVersion;
   if (version < kGroupRecordVersion || version > newest) return false;
   if (space == kGroupSpace) {
     group.name = name;

@@ -119,6 +119,7 @@ Status Groups::write(schema::GroupWrite::Reader write) {
       if (is_worker) mark(group->second, lease, write.getMark());
       return Status::success();
     case schema::GroupWrite::RELEASE:
+      let_go(write);
       if (is_worker) release(group->second, lease, write.getRelease());
       return Status::success();
     case schema::GroupWrite::LEAVE:
@@ -223,14 +224,14 @@ void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shar
   for (const auto shard : shards) {
     const std::uint32_t number = shard.getNumber();
     if (is_held(group, number, LockToken(shard.getToken())) && group.slots[number].owner == lease) {
-      end_hold(group, number, Locks::Delay::kSkip);
+      end_hold(group, number, kNoDelay);
     }
   }
   finish_write(group, lease);
 }
 
 void Groups::leave(GroupRecord& group, LeaseId lease) {
-  note_death(group, lease, Locks::Delay::kSkip);
+  note_death(group, lease, kNoDelay);
   deactivate(group, lease);
   save_worker(group, lease);
   finish_write(group, lease);
@@ -262,21 +263,30 @@ Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader 
     leases_.note_loss(shard.owner, keys_.next_revision());
     unpublish(shard_owner_key(group.name, number));
     change(group, number).mirrored = false;
-    end_hold(group, number, request.getSkipDelay() ? Locks::Delay::kSkip : Locks::Delay::kStart);
+    end_hold(
+        group, number,
+        request.getSkipDelay() ? kNoDelay : leases_.delay_of_break(shard.owner, origin_.level));
     if (request.getSkipDelay()) change(group, number).leave_share();
     finish_write(group, shard.owner);
+    return Status::success();
+  }
+  if (!request.getSkipDelay() && token.is_zero() && shard.is_waiting() &&
+      origin_.level >= kBreakWaitLevel) {
+    change(group, number).leave_share();
+    mark_due(group);
     return Status::success();
   }
   if (!request.getSkipDelay() || !(shard.is_delayed() || shard.is_waiting()) ||
       (!token.is_zero() && token != shard.token)) {
     return stale_shard_token(group.name, number, token);
   }
+  stopping_.erase({shard.former.lease, group.name, number});
   change(group, number) = {.mirrored = shard.mirrored};
   mark_due(group);
   return Status::success();
 }
 
-void Groups::drop(LeaseId lease, Locks::Delay delay) {
+void Groups::drop(LeaseId lease, Delay delay) {
   std::optional<std::string> name = "";
   while (leases_.claim_count(lease) > 0 && drop_steps_ < limits::kGroupDropStepsMax) {
     name = leases_.next_claim(lease, HoldingKind::kGroup, *name);
@@ -291,7 +301,7 @@ void Groups::drop(LeaseId lease, Locks::Delay delay) {
   }
 }
 
-void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay) {
+void Groups::end_hold(GroupRecord& group, std::uint32_t number, Delay delay) {
   ShardRecord& shard = change(group, number);
   const ShardRecord held =
       std::exchange(shard, {.mirrored = shard.mirrored, .setback = shard.setback});
@@ -302,9 +312,43 @@ void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay del
   group.marks.erase(number);
   shard.share = held.share;
   if (held.share != 0) shard.waits_until_ms = origin_.clock_ms + worker.return_within_ms;
-  if (delay == Locks::Delay::kSkip || worker.delay_ms == 0) return;
-  shard.token = held.token;
-  shard.until_ms = Locks::delay_end_ms(origin_, worker.delay_ms);
+  shard.until_ms = delay.end_ms(origin_.clock_ms, worker.delay_ms);
+  if (shard.is_delayed()) shard.token = held.token;
+  if (delay.wait_ms == 0) return;
+  shard.former = {.lease = held.owner, .wait_ms = delay.wait_ms, .delay_ms = worker.delay_ms};
+  stopping_.emplace(held.owner, group.name, number);
+}
+
+void Groups::let_go(schema::GroupWrite::Reader release) {
+  const auto group = groups_.find(to_view(release.getName()));
+  if (stopping_.empty() || group == groups_.end() || release.getLease() == 0) return;
+  for (const auto named : release.getRelease()) {
+    if (named.getNumber() >= group->second.shard_count) continue;
+    const ShardRecord& shard = group->second.slots[named.getNumber()];
+    if (shard.former.lease == LeaseId(release.getLease()) &&
+        shard.token == LockToken(named.getToken())) {
+      end_wait(group->second, named.getNumber(), LeaseEnd::kRevoked);
+    }
+  }
+}
+
+bool Groups::let_go(LeaseId lease, LeaseEnd how) {
+  std::size_t ended = 0;
+  for (; ended < limits::kGroupDropStepsMax * kShardsMarkedPerStep; ++ended) {
+    const auto next = stopping_.lower_bound({lease, std::string(), 0});
+    if (next == stopping_.end() || std::get<LeaseId>(*next) != lease) break;
+    end_wait(groups_.at(std::get<std::string>(*next)), std::get<std::uint32_t>(*next), how);
+  }
+  return ended != 0;
+}
+
+void Groups::end_wait(GroupRecord& group, std::uint32_t number, LeaseEnd how) {
+  ShardRecord& shard = change(group, number);
+  stopping_.erase({shard.former.lease, group.name, number});
+  shard.until_ms = shard.stopping().end_ms(how, origin_.clock_ms);
+  shard.former = {};
+  if (!shard.is_delayed()) shard.end_delay();
+  mark_due(group);
 }
 
 void Groups::want_back(GroupRecord& group, std::uint32_t number) {
@@ -314,14 +358,14 @@ void Groups::want_back(GroupRecord& group, std::uint32_t number) {
   ++group.workers.at(shard.owner).wanted;
 }
 
-void Groups::note_death(GroupRecord& group, LeaseId lease, Locks::Delay delay) {
+void Groups::note_death(GroupRecord& group, LeaseId lease, Delay delay) {
   const WorkerRecord& worker = group.workers.at(lease);
   const auto key = keys_.find(worker_key(group.name, lease));
   if (worker.leaving || !key) return;
   for (const std::uint32_t number : worker.shards) {
     const OwnerDeaths::Death death{.joined = key->create_revision,
                                    .token = group.slots[number].token,
-                                   .expired = delay == Locks::Delay::kStart};
+                                   .expired = delay == kOwnDelay};
     group.symptoms.change(number).deaths.add(death, origin_.clock_ms);
   }
 }
@@ -402,6 +446,7 @@ std::optional<std::uint64_t> Groups::end_delays(GroupRecord& group) {
     if (shard.until_ms > origin_.clock_ms) {
       next_ms = std::min(next_ms.value_or(UINT64_MAX), shard.until_ms);
     } else if (shard.is_delayed()) {
+      stopping_.erase({shard.former.lease, group.name, number});
       change(group, number).end_delay();
     }
   }

@@ -24,6 +24,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -111,7 +112,11 @@ class Groups {
   // kTooManyOperations, kPermissionDenied. A break: kLockNotFound, kStaleToken.
   Status write(schema::GroupWrite::Reader write);
   // Removes a lease that has ended from its groups, or from as many as fit in this command.
-  void drop(LeaseId lease, Locks::Delay delay);
+  void drop(LeaseId lease, Delay delay);
+  // These end the waits for a former owner, as in Locks: for the shards of a release, or for all
+  // that fit in this command.
+  void let_go(schema::GroupWrite::Reader release);
+  bool let_go(LeaseId lease, LeaseEnd how);
   // Calls advance(), which also saves the records, if the command has changed a group.
   void end_command();
   // Command.advanceLocks. May leave some of the work that is due to the next call.
@@ -142,9 +147,10 @@ class Groups {
   void leave(GroupRecord& group, LeaseId lease);
   void deactivate(GroupRecord& group, LeaseId lease);
   Status break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request);
-  void end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay);
+  void end_hold(GroupRecord& group, std::uint32_t number, Delay delay);
+  void end_wait(GroupRecord& group, std::uint32_t number, LeaseEnd how);
   void want_back(GroupRecord& group, std::uint32_t number);
-  void note_death(GroupRecord& group, LeaseId lease, Locks::Delay delay);
+  void note_death(GroupRecord& group, LeaseId lease, Delay delay);
   void finish_write(GroupRecord& group, LeaseId lease);
   void mark_due(GroupRecord& group);
   void schedule(GroupRecord& group, std::optional<std::uint64_t> due_ms);
@@ -186,6 +192,8 @@ class Groups {
   std::map<std::string, GroupRecord, std::less<>> groups_;
   std::set<std::pair<std::uint64_t, std::string>> due_;  // GroupRecord::due_ms, where there is one
   std::size_t slot_count_ = 0;                           // of all groups
+  // Each ShardRecord::former, with its group and number.
+  std::set<std::tuple<LeaseId, std::string, std::uint32_t>> stopping_;
   // Of the current command.
   std::set<std::string> unsaved_;  // names of groups
   std::size_t drop_steps_ = 0;

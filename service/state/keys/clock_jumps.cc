@@ -43,7 +43,7 @@ bool is_time_certain(const Keyspace& keys, Revision found, std::uint64_t time_ms
   constexpr std::int64_t kStandstillMs = 20;
   std::vector<ClockReading> readings;
   // A history that is still whole began together with the cluster clock.
-  if (keys.compacted() <= Revision(1)) readings.push_back({raised_ms, 0});
+  if (raised_ms != 0) readings.push_back({raised_ms, 0});
   const auto add = [&](Revision revision) {
     const auto change = change_from(keys, revision);
     if (change && change->time_ms != 0) readings.push_back({change->time_ms, change->clock_ms});

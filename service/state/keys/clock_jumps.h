@@ -35,7 +35,7 @@ bool is_time_certain(std::span<const ClockReading> readings, std::size_t next,
 
 // The clocks that a state knows besides those of its changes.
 struct HistoryEnds {
-  std::uint64_t raised_ms;  // Meta::raised_ms
+  std::uint64_t raised_ms;  // Meta::raised_ms; zero: the history is no longer whole
   ClockReading last_command;
   std::uint64_t now_ms;
 };

@@ -91,7 +91,10 @@ Jobs::Jobs(TableWriter& writer, const Keyspace& keys, const LeaseTable& leases,
     jobs_.emplace(at->key().substr(1),
                   read_record<JobRecord>(Table::kLocks, at->key(), at->value()));
   }
-  for (const auto& [name, record] : jobs_) summarize(name);
+  for (const auto& [name, record] : jobs_) {
+    older_ids_.load(record);
+    summarize(name);
+  }
 }
 
 // --- Writes --------------------------------------------------------------------------------------
@@ -117,17 +120,23 @@ Result<JobCallResult> Jobs::call(schema::Write::Reader write, Locks& locks) {
   const std::string claimed =
       request.run.empty() ? locks.run_of(request.names.front(), request.lease) : std::string();
   auto run = claimed.empty() ? run_of_call(write.getJob(), now()) : find_run(name, claimed);
+  const bool is_listed = run && find_run(name, run->id);
   JobCallResult result{.standing = NotQueued()};
   if (!run || !run->settled()) {
-    const auto id = run ? Result<std::string>(run->id) : new_run_id(write.getJob(), locks);
+    if (!run && terms.getResume().size() > 0)
+      return run_not_found(name, to_view(terms.getResume()));
+    const auto id = is_listed ? Result<std::string>(run->id) : id_to_add(write.getJob(), locks);
     if (!id.ok()) return id.error();
     request.run = *id;
     const auto standing = locks.acquire(request, origin_.time_ms);
     if (!standing.ok()) return standing.error();
     result.standing = *standing;
-    if (!run) {
+    if (!is_listed) {
+      RunRecord added = run.value_or(RunRecord());
+      added.id = *id;
+      added.is_window = named_run(terms).empty() && origin_.level >= kOlderIdsLevel;
       // Only now, because a refused call must leave no run behind.
-      add_run(name, *id, locks);
+      add_run(name, std::move(added), locks);
       if (const auto* granted = std::get_if<Granted>(&result.standing)) {
         on_granted(name, *id, {.lease = request.lease, .token = granted->token});
       }
@@ -137,7 +146,11 @@ Result<JobCallResult> Jobs::call(schema::Write::Reader write, Locks& locks) {
       run->no_retry = true;
       store(name, *run);
     }
+  } else if (!is_listed) {
+    // Not `run`, which has this call's noRetry.
+    older_ids_.keep(job(name), *recall_run(name, run->id), origin_.clock_ms);
   }
+  older_ids_.age(job(name), origin_.clock_ms);
   if (terms.getExpectEveryMs() != kExpectedAsBefore) {
     job(name).expect_every_ms = terms.getExpectEveryMs();
   }
@@ -152,6 +165,7 @@ Status Jobs::finish(schema::JobWrite::Reader write, Locks& locks) {
   const LeaseId lease(write.getLease());
   const LockToken token(report.getToken());
   const auto outcome = report.getDone() ? JobRun::Outcome::kDone : JobRun::Outcome::kFailed;
+  locks.let_go(lock, lease, token, origin_.time_ms);
   auto run = find_run(lock.name, to_view(report.getId()));
   if (run && run->token == token && run->outcome == outcome) return Status::success();
   if (!run || run->token != token || run->outcome != JobRun::Outcome::kRunning) {
@@ -181,14 +195,17 @@ Status Jobs::forget(schema::JobWrite::Reader write, const Locks& locks) {
     for (auto run = find_run(name, job(name).newest); run; run = find_run(name, run->older)) {
       writer_.erase(Table::kLocks, run_table_key(name, run->id));
     }
+    for (IdGeneration& generation : job(name).generations) older_ids_.drop(generation);
     writer_.erase(Table::kLocks, job_table_key(name));
     jobs_.erase(name);
     return Status::success();
   }
-  const auto run = find_run(name, id);
-  if (!run) return run_not_found(name, id);
-  remove_run(name, *run);
-  if (run->token == job(name).token) job(name).failures = 0;
+  if (const auto run = find_run(name, id)) {
+    remove_run(name, *run);
+    if (run->token == job(name).token) job(name).failures = 0;
+  } else if (!older_ids_.erase(job(name), id)) {
+    return run_not_found(name, id);
+  }
   change_salt(name);
   save(name);
   return Status::success();
@@ -253,6 +270,12 @@ std::optional<RunRecord> Jobs::find_run(std::string_view name, std::string_view 
   return read_record<RunRecord>(Table::kLocks, key, *bytes);
 }
 
+std::optional<RunRecord> Jobs::recall_run(std::string_view name, std::string_view id) const {
+  if (auto run = find_run(name, id)) return run;
+  const JobRecord* record = find(name);
+  return record == nullptr || id.empty() ? std::nullopt : older_ids_.find(*record, id);
+}
+
 std::vector<RunRecord> Jobs::recent_runs(std::string_view name) const {
   std::vector<RunRecord> runs;
   while (runs.size() < kRecentRuns) {
@@ -269,7 +292,7 @@ std::optional<RunRecord> Jobs::run_of_call(schema::JobWrite::Reader write, JobTi
   const JobRecord* record = find(name);
   if (record == nullptr) return std::nullopt;
   const std::string_view id = named_run(terms);
-  auto run = find_run(name, id.empty() ? std::string_view(record->newest) : id);
+  auto run = id.empty() ? find_run(name, record->newest) : recall_run(name, id);
   if (!run) return std::nullopt;
   const std::uint64_t age_ms = ms_since({run->started_ms, run->started_clock_ms}, now);
   if (id.empty() && run->attempts > 0 && age_ms >= terms.getWindowMs() + terms.getElapsedMs()) {
@@ -280,10 +303,9 @@ std::optional<RunRecord> Jobs::run_of_call(schema::JobWrite::Reader write, JobTi
 }
 
 // Fails if the call may not add a run.
-Result<std::string> Jobs::new_run_id(schema::JobWrite::Reader write, const Locks& locks) const {
+Result<std::string> Jobs::id_to_add(schema::JobWrite::Reader write, const Locks& locks) const {
   const std::string_view name = to_view(write.getName());
   const auto terms = write.getCall();
-  if (terms.getResume().size() > 0) return run_not_found(name, to_view(terms.getResume()));
   const JobRecord* record = find(name);
   if (record == nullptr && jobs_.size() >= limits::kJobsMax) {
     return make_error(ErrorCode::kTooManyOperations,
@@ -297,7 +319,7 @@ Result<std::string> Jobs::new_run_id(schema::JobWrite::Reader write, const Locks
                          "the job {} has {} runs, and the oldest still has callers",
                          printable(name), record->runs);
   }
-  if (terms.getId().size() > 0) return std::string(to_view(terms.getId()));
+  if (!named_run(terms).empty()) return std::string(named_run(terms));
   std::string id = time_as_run_id(now().wall_ms);
   // A clock that was set back can repeat a time.
   for (std::uint64_t suffix = keys_.revision().value(); find_run(name, id); ++suffix) {
@@ -306,16 +328,20 @@ Result<std::string> Jobs::new_run_id(schema::JobWrite::Reader write, const Locks
   return id;
 }
 
-void Jobs::add_run(const std::string& name, const std::string& id, const Locks& locks) {
+// The run is new, or one of the older ids.
+void Jobs::add_run(const std::string& name, RunRecord run, const Locks& locks) {
   if (find(name) == nullptr) {
     jobs_[name] = {.expected_since = now()};
     change_salt(name);
   }
   JobRecord& record = job(name);
-  RunRecord run;
-  run.id = id;
-  // By the id, so that a run that a restore has lost gets its former key.
-  run.key = fmt::format("{:016x}{:016x}", hash64(id, record.salt), hash64(id, ~record.salt));
+  const std::string& id = run.id;
+  if (run.key.empty()) {
+    // By the id, so that a run that a restore has lost gets its former key.
+    run.key = fmt::format("{:016x}{:016x}", hash64(id, record.salt), hash64(id, ~record.salt));
+  } else {
+    older_ids_.erase(record, id);
+  }
   run.older = std::exchange(record.newest, id);
   store(name, run);
   if (auto older = find_run(name, run.older)) {
@@ -326,7 +352,10 @@ void Jobs::add_run(const std::string& name, const std::string& id, const Locks& 
   // Two, so that a list that has grown behind a run with callers shrinks again.
   for (int i = 0; i < 2 && record.runs > limits::kJobRunsKept; ++i) {
     if (locks.has_callers({.election = false, .name = name}, record.oldest)) break;
-    remove_run(name, find_run(name, record.oldest).value());
+    const RunRecord oldest = find_run(name, record.oldest).value();
+    remove_run(name, oldest);
+    if (origin_.level >= kOlderIdsLevel && oldest.attempts > 0 && !oldest.is_window)
+      older_ids_.keep(record, oldest, origin_.clock_ms);
   }
 }
 

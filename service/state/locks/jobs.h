@@ -5,7 +5,8 @@
 // each end of such a hold. No caller joins a settled run, and Locks grants nothing while a settled
 // run has waiters. So no attempt starts after its run is done.
 //
-// Jobs are in memory; their runs are only in the table. An Error means that nothing changed.
+// Jobs are in memory; their runs are only in the table. A job lists its latest runs, and keeps the
+// outcomes of earlier ones (older_ids.h). An Error means that nothing changed, except as in Locks.
 #pragma once
 
 #include <functional>
@@ -18,6 +19,7 @@
 #include "schema/coord.capnp.h"
 #include "service/state/keys/keyspace.h"
 #include "service/state/locks/job_records.h"
+#include "service/state/locks/older_ids.h"
 
 namespace coord::service {
 
@@ -40,9 +42,15 @@ class Jobs final {
   void on_granted(std::string_view name, std::string_view id, const LockHolder& holder);
   bool on_hold_ended(std::string_view name, std::string_view id);
 
+  // Command.advanceLocks, and whether it has work here.
+  void advance() { older_ids_.sweep(); }
+  bool is_due() const { return older_ids_.has_dropped(); }
+
   const ByName& all() const { return jobs_; }
   const JobRecord* find(std::string_view name) const;
+  // The first finds only the listed runs, and the second also the older ones.
   std::optional<RunRecord> find_run(std::string_view name, std::string_view id) const;
+  std::optional<RunRecord> recall_run(std::string_view name, std::string_view id) const;
   // The runs from which the state of an existing job follows, newest first.
   std::vector<RunRecord> recent_runs(std::string_view name) const;
   // The existing run that a call would belong to, with the call's `noRetry`.
@@ -53,8 +61,8 @@ class Jobs final {
   Status finish(schema::JobWrite::Reader write, Locks& locks);
   Status forget(schema::JobWrite::Reader write, const Locks& locks);
 
-  Result<std::string> new_run_id(schema::JobWrite::Reader write, const Locks& locks) const;
-  void add_run(const std::string& name, const std::string& id, const Locks& locks);
+  Result<std::string> id_to_add(schema::JobWrite::Reader write, const Locks& locks) const;
+  void add_run(const std::string& name, RunRecord run, const Locks& locks);
   void remove_run(std::string_view name, const RunRecord& run);
   void end_attempt(std::string_view name, RunRecord& run, JobRun::Outcome outcome);
   void change_salt(std::string_view name);
@@ -70,6 +78,7 @@ class Jobs final {
   const LeaseTable& leases_;
   const Origin& origin_;
   ByName jobs_;
+  OlderIds older_ids_{writer_};
   std::string buffer_;
 };
 

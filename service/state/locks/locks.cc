@@ -50,6 +50,9 @@ void Locks::load() {
       const auto lock = read_record<StoredLock>(Table::kLocks, at->key(), at->value());
       const LockName name = lock_of_key(at->key());
       for (const LockHolder& holder : lock.holders) leases_.count_claim(holder.lease);
+      for (const LockHolder& former : lock.delayed) {
+        if (former.wait_ms != 0) stopping_.emplace(former.lease, former.token, name);
+      }
       if (!lock.holders.empty()) ++held_count(name);
       if (const auto due = lock.due_ms()) due_.emplace(*due, name);
     } else if (at->key().front() == kLockSetSpace) {
@@ -228,6 +231,7 @@ LockTerms Locks::terms_of(const LockName& name, ClaimId claim) {
 
 Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms) {
   const auto claim = leases_.claim(lease, name);
+  let_go(name, lease, token, now_ms);
   if (!claim || !claim->holds) return not_held(name, lease);
   if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
   // Without the token it may come from somebody else, and the holder may still be running.
@@ -239,17 +243,19 @@ Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std:
                            .lock = &name});
     leases_.note_loss(lease, keys_.next_revision());
   }
-  remove(name, lease, *claim, Delay::kSkip, now_ms);
+  remove(name, lease, *claim, kNoDelay, now_ms);
   return Status::success();
 }
 
 LockStanding Locks::cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
   const auto claim = leases_.claim(lease, name);
-  if (claim && !claim->holds) remove(name, lease, *claim, Delay::kSkip, now_ms);
+  if (claim && !claim->holds) remove(name, lease, *claim, kNoDelay, now_ms);
   return standing(name, lease);
 }
 
-Status Locks::break_hold(const LockName& name, LockToken token, Delay delay, std::uint64_t now_ms) {
+Status Locks::break_hold(const LockName& name, schema::LockBreak::Reader request,
+                         std::uint64_t now_ms) {
+  const LockToken token(request.getToken());
   const auto lock = find(name);
   if (!lock) {
     return make_error(ErrorCode::kLockNotFound, "nobody holds the {} {}", noun(name),
@@ -263,16 +269,35 @@ Status Locks::break_hold(const LockName& name, LockToken token, Delay delay, std
                            .token = token,
                            .lock = &name});
     if (origin_.level >= kLockTermsLevel) leases_.note_loss(holder->lease, keys_.next_revision());
+    const Delay delay =
+        request.getSkipDelay() ? kNoDelay : leases_.delay_of_break(holder->lease, origin_.level);
     remove(name, holder->lease, held_with(token), delay, now_ms);
     return Status::success();
   }
   const auto former = token.is_zero() ? lock->delayed.begin()
                                       : std::ranges::find(lock->delayed, token, &LockHolder::token);
-  if (delay == Delay::kStart || former == lock->delayed.end()) return stale_token(name, token);
+  if (!request.getSkipDelay() || former == lock->delayed.end()) return stale_token(name, token);
   std::size_t steps = 0;
   grant_waiters(end_delay(name, *former), steps, now_ms);
   save();
   return Status::success();
+}
+
+void Locks::let_go(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms) {
+  if (stopping_.empty() || !stopping_.contains({lease, token, name})) return;
+  std::size_t steps = 0;
+  end_wait(name, token, LeaseEnd::kRevoked, steps, now_ms);
+}
+
+bool Locks::let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms) {
+  std::size_t steps = 0;
+  while (steps < limits::kLockStepsMax) {
+    const auto next = stopping_.lower_bound({lease, LockToken(), LockName()});
+    if (next == stopping_.end() || std::get<LeaseId>(*next) != lease) break;
+    const auto [_, token, name] = *next;  // a copy, because end_wait() erases it
+    end_wait(name, token, how, steps, now_ms);
+  }
+  return steps != 0;
 }
 
 Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken token,
@@ -387,7 +412,7 @@ void Locks::grant_waiters(Names pending, std::size_t& steps, std::uint64_t now_m
 void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, Delay delay,
                    std::uint64_t now_ms) {
   const LockTerms terms = terms_of(name, claim);
-  if (!claim.holds || terms.delay_ms == 0) delay = Delay::kSkip;
+  if (!claim.holds || delay.end_ms(origin_.clock_ms, terms.delay_ms) == 0) delay = kNoDelay;
   Names names = names_of(name, terms);
   for (const LockName& one : names) observer_.on_lock_changed(one, lease);
   if (claim.holds) {
@@ -398,7 +423,7 @@ void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, Delay del
       dequeue(one, leases_.claim(lease, one)->number, lease);
     }
   }
-  if (delay == Delay::kSkip) erase_set(terms.set);
+  if (delay == kNoDelay) erase_set(terms.set);
   std::size_t steps = 0;
   grant_waiters(std::move(names), steps, now_ms);
   save();
@@ -412,8 +437,11 @@ void Locks::remove_holder(const Names& names, LeaseId lease, Delay delay) {
     if (std::cmp_greater_equal(holder - lock.holders.begin(), limits::kLockHoldersMirrored)) {
       observer_.before_unlisted_end(name, *holder);
     }
-    if (delay == Delay::kStart) {
-      lock.delayed.emplace_back(*holder).until_ms = delay_end_ms(origin_, holder->terms.delay_ms);
+    if (delay != kNoDelay) {
+      LockHolder& former = lock.delayed.emplace_back(*holder);
+      former.until_ms = delay.end_ms(origin_.clock_ms, former.terms.delay_ms);
+      former.wait_ms = delay.wait_ms;
+      if (former.wait_ms != 0) stopping_.emplace(lease, former.token, name);
     }
     lock.holders.erase(holder);
     if (name.election || !jobs_.on_hold_ended(name.name, lock.value)) lock.value.clear();
@@ -450,9 +478,31 @@ Locks::Names Locks::end_delay(const LockName& name, const LockHolder& former) {
   for (const LockName& one : names) {
     std::erase_if(change(one).delayed,
                   [&](const LockHolder& other) { return other.token == former.token; });
+    stopping_.erase({former.lease, former.token, one});
   }
   erase_set(former.terms.set);
   return names;
+}
+
+void Locks::end_wait(const LockName& name, LockToken token, LeaseEnd how, std::size_t& steps,
+                     std::uint64_t now_ms) {
+  const auto former_in = [&](const LockName& one) -> LockHolder& {
+    return *std::ranges::find(change(one).delayed, token, &LockHolder::token);
+  };
+  const LockHolder former = former_in(name);
+  const std::uint64_t until_ms = former.stopping().end_ms(how, origin_.clock_ms);
+  const Names names = names_of(name, former.terms);
+  steps += names.size();
+  if (until_ms == 0) {
+    grant_waiters(end_delay(name, former), steps, now_ms);
+  } else {
+    for (const LockName& one : names) {
+      former_in(one).until_ms = until_ms;
+      former_in(one).wait_ms = 0;
+      stopping_.erase({former.lease, token, one});
+    }
+  }
+  save();
 }
 
 // Changes the mirror keys of these locks in one revision.

@@ -9,7 +9,7 @@
 //   oldest one waits only for holders: sets cannot deadlock. A set always leaves as a whole.
 // - Every grant takes its own revision, even if one release admits many holders. That revision is
 //   the fencing token, so tokens are unique and increase across all locks.
-// - A hold with a delay that is lost, rather than given up, keeps its room until the delay is over.
+// - A hold that is lost, rather than given up, keeps its room until its delay is over (delay.h).
 // - A grant changes the lock's mirror key, _coord/lock/NAME or _coord/election/NAME, which clients
 //   can read and watch. The key exists only while the lock has a holder. It is recreated for each
 //   sole holder, so an exclusive holder's token is its create revision. It names the lease of an
@@ -23,7 +23,8 @@
 // - A claim can be for a run of a job (jobs.h). When the run is settled, its waiters are dismissed
 //   within the same limit, and nothing is granted until all are gone.
 //
-// These functions change the keyspace and call finish(). An Error means that nothing changed.
+// These functions change the keyspace and call finish(). An Error means that nothing changed,
+// except that a release may have ended a wait for its sender.
 // lock_queries.cc has those that only read.
 #pragma once
 
@@ -36,6 +37,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -52,13 +54,6 @@ class Jobs;
 
 class Locks {
  public:
-  // Whether a hold that ends starts its delay, if it has one.
-  enum class Delay : std::uint8_t { kSkip, kStart };
-  // The end of a delay that starts now. One more, because the clock is rounded down.
-  static std::uint64_t delay_end_ms(const Origin& now, std::uint32_t delay_ms) {
-    return now.clock_ms + delay_ms + 1;
-  }
-
   // `origin` is kept up to date by its owner.
   Locks(TableWriter& writer, Keyspace& keys, LeaseTable& leases, Jobs& jobs,
         StateObserver& observer, const Origin& origin)
@@ -78,9 +73,13 @@ class Locks {
   Status release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms);
   // Leaves the queue. A grant that came first stays, and is returned.
   LockStanding cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms);
-  // With kSkip, the token may also be that of a running delay, or zero for the oldest one. Errors:
-  // kLockNotFound, kStaleToken.
-  Status break_hold(const LockName& name, LockToken token, Delay delay, std::uint64_t now_ms);
+  // With skipDelay, the token may also be that of a running delay, or zero for the oldest one.
+  // Errors: kLockNotFound, kStaleToken.
+  Status break_hold(const LockName& name, schema::LockBreak::Reader request, std::uint64_t now_ms);
+  // These end the wait for a former holder, if there is one: for one hold, or for those of a lease.
+  // The second returns whether there was one. Beyond limits::kLockStepsMax, the others run out.
+  void let_go(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms);
+  bool let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms);
   // Errors: kLockNotHeld, kStaleToken.
   Status proclaim(const std::string& election, LeaseId lease, LockToken token,
                   std::string_view value);
@@ -174,6 +173,8 @@ class Locks {
   void remove_holder(const Names& names, LeaseId lease, Delay delay);
   void dismiss_callers(const LockName& name, std::size_t& steps);
   Names end_delay(const LockName& name, const LockHolder& former);
+  void end_wait(const LockName& name, LockToken token, LeaseEnd how, std::size_t& steps,
+                std::uint64_t now_ms);
   enum class Cause : std::uint8_t { kGrant, kRemoval };
   void update_mirrors(const Names& names, Cause cause);
   std::string mirror_value(const LockName& name, const StoredLock& lock) const;
@@ -184,12 +185,14 @@ class Locks {
   Jobs& jobs_;
   StateObserver& observer_;
   const Origin& origin_;
-  // These five are rebuilt from the tables by load().
+  // These six are rebuilt from the tables by load().
   std::map<LockName, Queue> queues_;                  // only locks that have waiters
   std::map<std::uint64_t, Names> sets_;               // by LockTerms::set
   std::set<std::pair<std::uint64_t, LockName>> due_;  // StoredLock::due_ms(), where there is one
   // The runs and numbers of the waiters that call a job. No set is empty.
   std::map<LockName, std::set<std::pair<std::string, std::uint64_t>>> callers_;
+  // The former holders with LockHolder::wait_ms, once for each of their names.
+  std::set<std::tuple<LeaseId, LockToken, LockName>> stopping_;
   LockCounts counts_;
   std::map<LockName, OpenLock> open_;  // empty between operations
   std::string buffer_;

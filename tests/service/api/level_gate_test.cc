@@ -65,28 +65,10 @@ TEST_F(Levels, Follower_Serves_UnderALeaderThatLeavesTheLevelLow) {
   EXPECT_EQ(follower.state().level(), 1);
 }
 
-TEST_F(Levels, Follower_PublishesItsRecordOnce_AndItsUrlAfterTheRise) {
-  TestMember& old = cluster_.leader_without_gate();
-  TestMember& follower = cluster_.follower();
-  const auto entries_to_publish = [&] {
-    const Index before = old.node().status().last.index;
-    MemberRecord self;
-    self.id = follower.id();
-    self.client_url = "http://n:1";
-    EXPECT_TRUE(cluster_.wait(follower.api().publish_self(self)).ok());
-    cluster_.run(milliseconds(200));
-    return old.node().status().last.index.value() - before.value();
-  };
-  EXPECT_EQ(entries_to_publish(), 1u);
-  EXPECT_EQ(entries_to_publish(), 0u);
-  write(hand_over(old));
-  cluster_.run(milliseconds(200));
-  EXPECT_EQ(entries_to_publish(), 1u);
-}
-
 TEST_F(Levels, Leader_ProposesAndConfirmsNothingElse_UntilTheRiseIsApplied) {
   TestMember& old = cluster_.leader_without_gate();
   cluster_.wait(send_writes(old.kv(), {commands::grant(7, {.ttl_ms = 1000})}));
+  write(old);
   TestMember& leader = hand_over(old);
   int proposals = 0;
   leader.observes_proposals = [&](const Bytes&) {
@@ -108,7 +90,7 @@ TEST_F(Levels, Leader_ProposesAndConfirmsNothingElse_UntilTheRiseIsApplied) {
   leader.observes_proposals = nullptr;
   cluster_.stall_disks(false);
   EXPECT_TRUE(cluster_.wait(kj::mv(other_read)).ok());
-  EXPECT_EQ(old.state().level(), kFeatureLevel);
+  EXPECT_GE(old.state().level(), kServingLevel);
   EXPECT_TRUE(cluster_.wait(kj::mv(own_read)).ok());
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(own_write))), "ok");
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(forwarded))), "ok");
@@ -127,10 +109,68 @@ TEST_F(Levels, Rise_IsBlockedByNeitherFullDisksNorAStoredHold) {
   cluster_.run(seconds(1));
   TestMember& leader = hand_over(old);
   cluster_.run(milliseconds(100));
-  EXPECT_EQ(leader.state().level(), kFeatureLevel);
+  EXPECT_EQ(leader.state().level(), kServingLevel);
   EXPECT_TRUE(leader.state().settings().contains(kUpgradeHoldSetting));
   EXPECT_EQ(verdict_of_call(upgrade(old, schema::UpgradeStep::HOLD)), "unsupported");
-  EXPECT_EQ(upgrade(old, schema::UpgradeStep::FINISH).getOldestVersion(), "0.8");
+  EXPECT_EQ(upgrade(old, schema::UpgradeStep::FINISH).getOldestVersion(), "0.10");
+}
+
+TEST_F(Levels, NewCluster_WithAFounderOfThePreviousRelease_KeepsItsLevel) {
+  cluster_.report_level(MemberId(3), kServingLevel);
+  cluster_.member(3).api().leader.open();
+  cluster_.isolate(MemberId(3));
+  TestMember& leader = cluster_.candidate();
+  cluster_.heal();
+  write(leader);
+  cluster_.run(seconds(3));
+  EXPECT_EQ(cluster_.member(3).state().level(), kServingLevel);
+  EXPECT_EQ(warnings(leader), "");
+}
+
+TEST_F(Levels, Upgrade_FinishesOnlyOnRequest_AndWithEveryMember) {
+  write(cluster_.leader_without_gate());
+  TestMember& leader = hand_over(cluster_.leader());
+  TestMember& other = cluster_.follower();
+  cluster_.run(seconds(10));
+  const auto refusal = [&] {
+    const auto answer = upgrade(leader, schema::UpgradeStep::FINISH);
+    EXPECT_EQ(leader.state().level(), kServingLevel);
+    return std::string(answer.getFailure().getMessage().cStr());
+  };
+  // Both happen after the last regular poll.
+  cluster_.report_level(other.id(), kServingLevel);
+  EXPECT_THAT(refusal(), HasSubstr("runs version 0.9"));
+  EXPECT_EQ(warnings(leader), "");
+  cluster_.report_level(other.id(), kFeatureLevel);
+  cluster_.run(seconds(1));
+  cluster_.isolate(other.id());
+  EXPECT_THAT(refusal(), HasSubstr("does not answer"));
+  cluster_.heal();
+  cluster_.run(seconds(2));
+  for (int i = 0; i < 2; ++i)
+    EXPECT_EQ(verdict_of_call(upgrade(other, schema::UpgradeStep::FINISH)), "ok");
+  EXPECT_EQ(other.state().level(), kFeatureLevel);
+  cluster_.report_level(other.id(), kServingLevel);
+  cluster_.run(seconds(1));
+  EXPECT_THAT(leader.api().levels.too_old(), testing::ElementsAre(other.id()));
+}
+
+TEST_F(Levels, PreviousRelease_IsNotAdded_FromTheProposalOfTheRiseOn) {
+  write(cluster_.leader_without_gate());
+  TestMember& leader = hand_over(cluster_.leader());
+  write(leader);
+  const auto may_join = [&] {
+    raft::Identification found;
+    found.feature_level = kServingLevel;
+    return leader.api().levels.check_newcomer("n4:1", found).ok();
+  };
+  EXPECT_TRUE(may_join());
+  leader.observes_proposals = [&](const Bytes&) { cluster_.stall_disks(); };
+  auto finishing = leader.api().levels.finish(cluster_.now() + seconds(5));
+  cluster_.run(milliseconds(200));
+  EXPECT_EQ(leader.state().level(), kServingLevel);
+  EXPECT_FALSE(may_join());
+  leader.observes_proposals = nullptr;
 }
 
 TEST_F(Levels, OldMember_CountsAsDown_AndIsSentNoRise_UntilItIsUpgraded) {
@@ -144,7 +184,8 @@ TEST_F(Levels, OldMember_CountsAsDown_AndIsSentNoRise_UntilItIsUpgraded) {
   cluster_.heal();
   cluster_.run(seconds(3));
   EXPECT_EQ(old.node().status().last.index, Index());
-  EXPECT_EQ(leader.down[old.id()], "it runs version 0.7, and this cluster needs 0.8 or later");
+  EXPECT_EQ(leader.down[old.id()],
+            "it runs version 0.7 or older, and this cluster needs 0.10 or later");
   EXPECT_THAT(warnings(cluster_.follower()), HasSubstr("too old, and counts as down: member 3"));
   cluster_.report_level(old.id(), kFeatureLevel);
   cluster_.run(seconds(1));

@@ -10,7 +10,7 @@ coord_test(state_test
           members_test.cc records_test.cc reload_test.cc removal_test.cc session_test.cc txn_test.cc
           identities_test.cc unknown_command_test.cc expiry_test.cc
           access_property_test.cc state_property_test.cc tree_test.cc
-          assignment_property_test.cc group_test.cc job_test.cc
+          assignment_property_test.cc group_test.cc job_test.cc break_test.cc
   DEPS test_state LABELS unit property
   SLOW InLaterEntries_WhenOverTheLimit)
 target_compile_definitions(state_test PRIVATE

@@ -191,6 +191,12 @@ WriteFill break_hold(LockName name, std::uint64_t token) {
     request.setToken(token);
   };
 }
+WriteFill kill(std::uint64_t id, schema::LeaseEnding ending) {
+  return [id, ending](schema::Write::Builder builder) {
+    builder.setLeaseRevoke(id);
+    builder.setEnding(ending);
+  };
+}
 WriteFill skipping_delay(WriteFill break_hold) {
   return [break_hold = std::move(break_hold)](schema::Write::Builder builder) {
     break_hold(builder);

@@ -56,6 +56,7 @@ struct GrantOptions {
 };
 WriteFill grant(std::uint64_t id, GrantOptions options = {});
 WriteFill revoke(std::uint64_t id);
+WriteFill kill(std::uint64_t id, schema::LeaseEnding ending = schema::LeaseEnding::KILL);
 
 struct AcquireOptions {
   bool shared = false;

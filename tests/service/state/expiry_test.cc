@@ -58,6 +58,23 @@ TEST_F(KeyTtl, Increment_KeepsALease_WithOrWithoutATtl) {
   EXPECT_EQ(keys(), 0u);
 }
 
+TEST_F(KeyTtl, PlainIncrement_KeepsTheExpiry_FromItsLevelOn_UnlessItNamesALease) {
+  const auto count = [&](const std::string& name, std::uint64_t lease = 0) {
+    expect<TxnResult>(m_.write(txn({.then = {op_increment(name, 1, lease)}})));
+  };
+  m_.write_all({grant(7), grant(8), put_with_ttl("before", 50), put_with_ttl("timed", 50),
+                put_with_ttl("moved", 50), put("leased", "0", {.lease = 7})});
+  count("before");
+  m_.apply(raise_level(kKeptExpiryLevel));
+  for (const char* name : {"timed", "leased", "missing"}) count(name);
+  count("moved", 8);
+  EXPECT_EQ(item("leased").lease, LeaseId(7));
+  EXPECT_EQ(item("moved").lease, LeaseId(8));
+  sweep_at(51);
+  EXPECT_EQ(m_.read(with_prefix("")), "before=1 leased=1 missing=1 moved=1");
+  EXPECT_EQ(error_of(m_.write(count_with_ttl("timed", {}))), ErrorCode::kKeyNotFound);
+}
+
 TEST_F(KeyTtl, ConflictingOptionsAndBadTtls_AreRefused) {
   m_.write_all({grant(7), put("a", "1")});
   for (const OperationFill& operation :

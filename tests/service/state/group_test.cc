@@ -277,16 +277,24 @@ TEST_F(GroupTest, RandomCommands_GiveTheSameState_WithAndWithoutRestarts) {
   Prng prng(1);
   Machine restarted;
   restarted.become(m);
-  for (std::uint64_t i = 0; i < 400; ++i) {
+  for (std::uint64_t i = 0; i < 1000; ++i) {
     const std::uint64_t lease = 1 + prng.below(4);
     const WorkerOptions terms{.shards = kShards, .delay_ms = lease % 2 == 0 ? 0u : 5u};
-    const CommandFill joining = writes({grant(lease), join_group("g", lease, terms)});
+    const CommandFill joining =
+        writes({grant(lease, {.ttl_ms = 9}), join_group("g", lease, terms)});
     std::vector<CommandFill> choices = {joining, joining, advance_locks(),
                                         writes({hand_over(lease)}),
                                         writes({leave_group("g", lease)})};
     if (m.state().lease(LeaseId(lease))) choices.push_back(expire({m.expiry(lease)}));
     if (group() != nullptr) choices.push_back(writes({break_shard("g", held(i % kShards))}));
-    const CommandFill& command = choices[prng.below(choices.size())];
+    if (i > 400) choices.push_back(writes({prng.chance(1, 2) ? kill(lease) : revoke(lease)}));
+    if (i > 400 && group() != nullptr) {
+      const HeldShard some = held(static_cast<std::uint32_t>(prng.below(kShards)));
+      choices.push_back(writes({release_shards("g", lease, {some})}));
+      choices.push_back(writes({skipping_delay(break_shard("g", some))}));
+    }
+    const CommandFill command =
+        i == 400 ? raise_level(kBreakWaitLevel) : choices[prng.below(choices.size())];
     m.set_clock(i);
     restarted.set_clock(i);
     restarted.restart();
@@ -295,7 +303,7 @@ TEST_F(GroupTest, RandomCommands_GiveTheSameState_WithAndWithoutRestarts) {
     expect_true_mirror();
   }
   m.write_all({revoke(1), revoke(2), revoke(3), revoke(4)});
-  advance_to(1000);
+  advance_to(3000);
   expect_nothing_left();
 }
 
@@ -407,6 +415,18 @@ TEST_F(WorkerIds, WaitingShards_KeepTheGroup_UntilAnOperatorEndsTheirWait) {
   EXPECT_EQ(error_of(m.write(join_group("g", 2, {.shards = 2}))), ErrorCode::kLockModeMismatch);
   expect<GroupResult>(m.write(skipping_delay(break_shard("g", {0, 0}))));
   expect_nothing_left();
+}
+
+TEST_F(WorkerIds, KilledWorkersShard_WaitsForIt_AlsoOnceItHasLeftItsId) {
+  m.apply(raise_level(kBreakWaitLevel));
+  shards_ = 1;
+  join(1, "a", 60'000);
+  join(2, "");
+  m.write(kill(1));
+  expect<GroupResult>(m.write(break_shard("g", {0, 0})));
+  EXPECT_EQ(who(), "2:0");
+  advance_to(1001);
+  EXPECT_EQ(who(), "2:1");
 }
 
 TEST_F(WorkerIds, BrokenShard_DoesNotWait_ForAnActiveWorker_OrWithoutItsDelay) {

@@ -617,5 +617,44 @@ TEST(HistoryBytes, CountTheChangesThatAreKept) {
   EXPECT_EQ(m.state().history_bytes(), limits::kChangeBytesMin);
 }
 
+CommandFill found_from_clock() {
+  return [](schema::Command::Builder command) {
+    raise_level(kClockStartLevel)(command);
+    command.setStartsFromClock(true);
+  };
+}
+
+TEST(FoundedFromTheClock, RepeatsNoNumberOfAnEarlierCluster_AndKnowsItsWholeHistory) {
+  constexpr std::uint64_t kNowMs = 1'800'000'000'000;
+  const auto found = [](Machine& machine, std::uint64_t now_ms) {
+    machine.set_now(now_ms);
+    machine.apply(found_from_clock());
+    machine.restart();
+    const auto result =
+        expect<TxnResult>(machine.write(txn({.then = {op_sequential_put("q/", "")}})));
+    return std::get<std::string>(result.results.at(0).value);
+  };
+  Machine earlier;
+  Machine later;
+  const std::string earlier_key = found(earlier, kNowMs);
+  EXPECT_GT(found(later, kNowMs + 1000), earlier_key);
+  EXPECT_GT(later.state().founded_at().value(), earlier.state().revision().value() + 100'000);
+  EXPECT_EQ(later.read(with_prefix(""), earlier.state().revision()), "compacted");
+  EXPECT_EQ(later.state().compacted(), later.state().founded_at());
+  EXPECT_EQ(later.state().restored_at(), later.state().founded_at()) << "for quiet watches";
+  EXPECT_EQ(later.state().revision(), later.state().founded_at().next());
+}
+
+TEST(FoundedFromTheClock, SurvivesAClockOf1970_AndLeavesExistingDataAlone) {
+  Machine early;
+  early.apply(found_from_clock());
+  EXPECT_EQ(early.state().revision(), Revision(2));
+  Machine used;
+  used.set_now(1'800'000'000'000);
+  used.write(put("k", "v"));
+  used.apply(found_from_clock());
+  EXPECT_EQ(used.state().revision(), Revision(1));
+}
+
 }  // namespace
 }  // namespace coord::service

@@ -249,6 +249,124 @@ TEST_F(JobTest, Memory_HasTheLastThousandRuns_AndThoseWithCallers) {
   EXPECT_EQ(records(), 1 + limits::kJobRunsKept);
 }
 
+TEST_F(JobTest, BrokenAttempt_IsAwaited_UntilItsRefusedReport) {
+  m.apply(raise_level(kBreakWaitLevel));
+  const RunRecord first = call(1, {.id = "a"});
+  call(2, {.id = "a"});
+  m.write(break_hold(lock(name), first.token.value()));
+  EXPECT_EQ(claims(), "-Q--");
+  EXPECT_EQ(error_of(finish(1, first)), ErrorCode::kStaleToken);
+  EXPECT_EQ(claims(), "-H--");
+  EXPECT_EQ(run("a").attempts, 2u);
+}
+
+class OlderJobIds : public JobTest {
+ protected:
+  static constexpr std::uint64_t kDayMs = 86'400'000;
+
+  OlderJobIds() { m.apply(raise_level(kOlderIdsLevel)); }
+  // Returns how many of them ran.
+  std::size_t run_all(const std::string& prefix, std::size_t count = limits::kJobRunsKept) {
+    std::size_t ran = 0;
+    for (std::size_t i = 0; i < count; ++i) ran += runs(prefix + std::to_string(i));
+    return ran;
+  }
+  bool runs(const std::string& id) {
+    const RunRecord attempt = call(1, {.id = id});
+    return !attempt.done() && !finish(1, attempt).failed();
+  }
+  void sweep() {
+    while (m.state().locks_due_ms()) {
+      m.restart();
+      m.tables().take_steps();
+      m.apply(advance_locks());
+      EXPECT_LE(m.tables().take_steps().writes, limits::kSweptIdsMax + 1);
+    }
+  }
+};
+
+TEST_F(OlderJobIds, ScriptWithMoreIdsThanTheList_RepeatsNone) {
+  const RunRecord first = call(1, {.id = "first"});
+  finish(1, first);
+  EXPECT_EQ(run_all("c", 1500), 1500u);
+  m.restart();
+  EXPECT_EQ(run_all("c", 1500), 0u);
+  EXPECT_EQ(std::pair(job().runs, job().older_ids()), std::pair(1000u, std::uint64_t{501}));
+  const RunRecord again = call(1, {.id = "first"});
+  EXPECT_EQ(std::tie(again.key, again.attempts), std::tie(first.key, first.attempts));
+  EXPECT_EQ(again.ended_ms, kStartMs);
+  EXPECT_FALSE(call(1, {.id = "first", .name = "other"}).done());
+}
+
+TEST_F(OlderJobIds, FailedRun_IsRetriedWithItsKey_UnlessThatIsForbidden) {
+  const RunRecord failed = call(1, {.id = "failed"});
+  finish(1, failed, kFailed);
+  finish(1, call(1, {.id = "once", .no_retry = true}), kFailed);
+  run_all("c");
+  EXPECT_TRUE(call(1, {.id = "once"}).settled());
+  EXPECT_TRUE(call(1, {.id = "failed", .no_retry = true}).settled());
+  EXPECT_EQ(claims(), "----");
+  const RunRecord retry = call(1, {.id = "failed"});
+  EXPECT_EQ(std::pair(retry.key, retry.attempts), std::pair(failed.key, 2u));
+  EXPECT_EQ(claims(), "H---");
+  finish(1, retry);
+  run_all("d");
+  EXPECT_TRUE(call(1, {.id = "failed"}).done());
+  EXPECT_EQ(job().older_ids(), 1002u);
+}
+
+TEST_F(OlderJobIds, ForgettingOne_RepeatsItWithANewKey) {
+  const RunRecord first = call(1, {.id = "first"});
+  finish(1, first);
+  run_all("c");
+  EXPECT_FALSE(forget("first").failed());
+  EXPECT_EQ(error_of(forget("first")), ErrorCode::kLockNotFound);
+  EXPECT_NE(call(1, {.id = "first"}).key, first.key);
+  EXPECT_EQ(claims(), "H---");
+}
+
+TEST_F(OlderJobIds, JobThatRestartsWhileItIsForgotten_SeesNoOldId_AndKeepsItsNewOnes) {
+  run_all("c", 2200);
+  forget();
+  m.apply(advance_locks());
+  m.restart();
+  EXPECT_EQ(run_all("c", 1100), 1100u);
+  sweep();
+  EXPECT_EQ(run_all("c", 1100), 0u);
+  EXPECT_EQ(records(), 1 + 1100u);
+  forget();
+  sweep();
+  EXPECT_EQ(records(), 0u);
+}
+
+TEST_F(OlderJobIds, LastFourHundredDaysAfterTheirLastCall_AndLevelOff) {
+  runs("yearly");
+  for (std::uint64_t day = 0; day < 2000; ++day) {
+    m.set_clock(day * kDayMs);
+    ASSERT_EQ(run_all(fmt::format("{}/", day), 3), 3u);
+    if (day >= 400) {
+      ASSERT_FALSE(runs(fmt::format("{}/0", day - 400))) << day;
+    }
+    if (day % 400 == 399) {
+      ASSERT_FALSE(runs("yearly")) << day;
+    }
+    if (day % 100 == 0) sweep();
+  }
+  sweep();
+  EXPECT_EQ(records(), 1 + job().runs + job().older_ids());
+  EXPECT_LE(job().older_ids(), 3 * 800 + 100);
+}
+
+TEST_F(OlderJobIds, WrongWallClock_ForgetsNone_AndWindowsLeaveNone) {
+  run_all("c", 1001);
+  for (std::uint64_t i = 1; i <= 1500; ++i) {
+    m.set_now(kStartMs + i * 500 * kDayMs / 100);
+    finish(1, call(1, {.window_ms = 1}));
+  }
+  EXPECT_EQ(job().older_ids(), 1001u);
+  EXPECT_EQ(run_all("c", 1001), 0u);
+}
+
 TEST_F(JobTest, Call_BeyondALimit_IsRefused) {
   for (const JobTerms& terms :
        {JobTerms{}, JobTerms{.id = "a", .window_ms = 1}, JobTerms{.id = std::string(257, 'x')},

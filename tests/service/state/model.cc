@@ -110,7 +110,7 @@ CommandResults Model::apply(schema::Command::Reader command) {
     for (const auto expiry : command.getExpire()) {
       const auto lease = leases_.find(expiry.getLease());
       if (lease != leases_.end() && lease->second.renewed_at == expiry.getRenewedAt()) {
-        end_lease(lease->first, true);
+        end_lease(lease->first, LeaseEnd::kExpired);
       }
     }
   } else if (command.isAdvanceLocks()) {
@@ -232,10 +232,16 @@ Model::Value Model::execute(schema::Write::Reader write) {
     }
     case schema::Write::LEASE_GRANT:
       return grant(write.getLeaseGrant());
-    case schema::Write::LEASE_REVOKE:
-      if (leases_.count(write.getLeaseRevoke()) == 0) return failure(ErrorCode::kLeaseNotFound);
-      end_lease(write.getLeaseRevoke(), false);
+    case schema::Write::LEASE_REVOKE: {
+      constexpr LeaseEnd kEnds[] = {LeaseEnd::kRevoked, LeaseEnd::kKilled, LeaseEnd::kKilledAtOnce};
+      const LeaseEnd how = kEnds[level_ < 10 ? 0 : static_cast<int>(write.getEnding())];
+      if (leases_.count(write.getLeaseRevoke()) != 0) {
+        end_lease(write.getLeaseRevoke(), how);
+      } else if (!let_go(write.getLeaseRevoke(), how) || how != LeaseEnd::kKilledAtOnce) {
+        return failure(ErrorCode::kLeaseNotFound);
+      }
       return LeaseRevokeResult{};
+    }
     case schema::Write::LOCK_ACQUIRE:
       return acquire(write.getLockAcquire(), {});
     case schema::Write::LOCK_ACQUIRE_WITH:
@@ -245,6 +251,10 @@ Model::Value Model::execute(schema::Write::Reader write) {
       const auto request = write.getLockRelease();
       const LockName name = lock_name(request.getLock());
       const auto now = standing(name, request.getLease());
+      if (locks_.contains(name) &&
+          std::ranges::count(locks_[name].delayed, request.getToken(), &Place::token) != 0) {
+        let_go(request.getLease(), LeaseEnd::kRevoked, request.getToken());
+      }
       if (!std::holds_alternative<Granted>(now)) return failure(ErrorCode::kLockNotHeld);
       if (request.getToken() != 0 && request.getToken() != std::get<Granted>(now).token.value()) {
         return failure(ErrorCode::kStaleToken);
@@ -278,7 +288,8 @@ Model::Value Model::execute(schema::Write::Reader write) {
       if (locks_.count(name) == 0) return failure(ErrorCode::kLockNotFound);
       for (const Place& holder : std::vector<Place>(locks_[name].holders)) {
         if (holder.token == write.getLockBreak().getToken()) {
-          leave(name, holder.lease, !skip_delay);
+          leave(name, holder.lease, !skip_delay,
+                skip_delay || level_ < 10 ? 0 : leases_[holder.lease].ttl_ms);
           return LockBreakResult{};
         }
       }
@@ -477,7 +488,9 @@ std::optional<ErrorCode> Model::run(schema::Operation::Reader operation, Operati
       number = std::stoll(value);
     }
     number += request.getBy();
-    if (const auto error = put(key, std::to_string(number), request.getLease())) return error;
+    const bool keeps_lease = level_ >= 10 && request.getLease() == 0 && found != draft_.end();
+    const std::uint64_t lease = keeps_lease ? found->second.lease.value() : request.getLease();
+    if (const auto error = put(key, std::to_string(number), lease)) return error;
     result.value = number;
   } else if (operation.isSequentialPut()) {
     const auto request = operation.getSequentialPut();
@@ -522,7 +535,8 @@ Model::Value Model::grant(schema::LeaseGrant::Reader grant) {
   return LeaseGrantResult{LeaseId(id), milliseconds(grant.getTtlMs())};
 }
 
-void Model::end_lease(std::uint64_t id, bool expired) {
+void Model::end_lease(std::uint64_t id, LeaseEnd how) {
+  const std::uint64_t wait_ms = how == LeaseEnd::kKilled ? leases_[id].ttl_ms : 0;
   leases_.erase(id);
   begin();
   for (const auto& [key, item] : history_.back()) {
@@ -532,8 +546,35 @@ void Model::end_lease(std::uint64_t id, bool expired) {
   std::vector<LockName> names;
   for (const auto& [name, lock] : locks_) names.push_back(name);
   for (const LockName& name : names) {
-    if (!std::holds_alternative<NotQueued>(standing(name, id))) leave(name, id, expired);
+    if (!std::holds_alternative<NotQueued>(standing(name, id)))
+      leave(name, id, how == LeaseEnd::kExpired || wait_ms != 0, wait_ms);
   }
+  let_go(id, how);
+}
+
+bool Model::let_go(std::uint64_t lease, LeaseEnd how, std::optional<std::uint64_t> token) {
+  std::map<std::uint64_t, Place> broken;  // by token
+  for (const auto& [name, lock] : locks_) {
+    for (const Place& former : lock.delayed) {
+      if (former.lease == lease && former.broken_ms && former.token == token.value_or(former.token))
+        broken.emplace(former.token, former);
+    }
+  }
+  if (how == LeaseEnd::kKilled) return false;
+  for (const auto& [its_token, former] : broken) {
+    const std::uint64_t from_ms = how == LeaseEnd::kExpired ? newest_.clock_ms : *former.broken_ms;
+    const std::uint64_t until_ms = std::min(former.until_ms, from_ms + former.delay_ms + 1);
+    for (const LockName& name : former.names) {
+      Place& place = *std::ranges::find(locks_[name].delayed, its_token, &Place::token);
+      place.until_ms = until_ms;
+      place.broken_ms.reset();
+    }
+    if (former.delay_ms != 0 && how != LeaseEnd::kKilledAtOnce && until_ms > newest_.clock_ms)
+      continue;
+    end_delay(former);
+    settle(former.names);
+  }
+  return !broken.empty();
 }
 
 LockStanding Model::standing(const LockName& name, std::uint64_t lease) {
@@ -593,17 +634,18 @@ Model::Value Model::acquire(schema::LockAcquire::Reader acquire,
   return LockAcquireResult{now};
 }
 
-void Model::leave(const LockName& name, std::uint64_t who, bool lost) {
+void Model::leave(const LockName& name, std::uint64_t who, bool lost, std::uint64_t wait_ms) {
   const bool held = std::holds_alternative<Granted>(standing(name, who));
   Lock& named = locks_[name];
   Place place = *std::ranges::find(held ? named.holders : named.waiters, who, &Place::lease);
-  place.until_ms = newest_.clock_ms + place.delay_ms + 1;
+  place.until_ms = newest_.clock_ms + wait_ms + place.delay_ms + 1;
+  if (wait_ms != 0) place.broken_ms = newest_.clock_ms;
   for (const LockName& one : place.names) {
     Lock& lock = locks_[one];
     std::erase_if(held ? lock.holders : lock.waiters,
                   [&](const Place& p) { return p.lease == who; });
     if (held) lock.value.clear();
-    if (held && lost && place.delay_ms != 0) lock.delayed.push_back(place);
+    if (held && lost && wait_ms + place.delay_ms != 0) lock.delayed.push_back(place);
   }
   const bool hands_over = place.names.size() == 1 && named.holders.empty() &&
                           !named.waiters.empty() && grantable(named.waiters.front());

@@ -55,6 +55,7 @@ class Model {
     std::uint32_t take = 1;
     std::uint32_t delay_ms = 0;
     std::uint64_t until_ms = 0;
+    std::optional<std::uint64_t> broken_ms = {};  // while its holder has not let go
   };
   struct Lock {
     std::uint32_t permits = 1;
@@ -74,9 +75,11 @@ class Model {
   Value acquire(schema::LockAcquire::Reader acquire, schema::LockAcquireWith::Reader terms);
   LockStanding standing(const LockName& name, std::uint64_t lease);
   Value grant(schema::LeaseGrant::Reader grant);
-  void end_lease(std::uint64_t id, bool expired);
+  void end_lease(std::uint64_t id, LeaseEnd how);
+  // Without a token, for all of the lease's broken holds. Returns whether there was one.
+  bool let_go(std::uint64_t lease, LeaseEnd how, std::optional<std::uint64_t> token = {});
   // Drops the claim of `who`, and grants the lock to the waiters that it blocked.
-  void leave(const LockName& name, std::uint64_t who, bool lost = false);
+  void leave(const LockName& name, std::uint64_t who, bool lost = false, std::uint64_t wait_ms = 0);
   void advance_locks();
   void end_delay(const Place& former);
   bool grantable(const Place& waiter);

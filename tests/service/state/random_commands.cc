@@ -34,7 +34,13 @@ class Generator {
   CommandFill lock_command() {
     const std::uint64_t id = lease();
     const LockName name = prng_.chance(1, 8) ? election("e") : lock(set_member());
-    switch (prng_.below(12)) {
+    switch (prng_.below(14)) {
+      case 12:
+        return writes(
+            {kill(id, flip() ? schema::LeaseEnding::KILL : schema::LeaseEnding::KILL_AT_ONCE)});
+      case 13:
+        return writes(
+            {release(name, id, near_revision()), release(name, lease(), near_revision())});
       case 0:
         return advance_locks();
       case 1:
@@ -49,7 +55,7 @@ class Generator {
         return writes({skipping_delay(break_hold(name, near_revision())),
                        guarded(name, near_revision(), put("a", "1"))});
       default:
-        return writes({grant(id), acquire_with_terms(name, id)});
+        return writes({grant(id, {.ttl_ms = 8}), acquire_with_terms(name, id)});
     }
   }
 

@@ -111,6 +111,32 @@ TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenThereAreManyTombstones) {
   EXPECT_EQ(expect<DeleteResult>(finish(first)).deleted, 1u);
 }
 
+TEST_F(Bounded, RevisionsWithinALargeDelete_AreKnown_UntilTheyAreCompacted) {
+  fill(kMax + 1);
+  m.apply(raise_level(kDeleteSpansLevel));
+  const auto is_whole = [&](std::string_view prefix, Revision at) {
+    return m.state().check_whole_deletes(with_prefix(prefix), at).ok();
+  };
+  const Revision before = m.state().revision();
+  const WriteResult begun = begin(erase(prefix("big/")));
+  EXPECT_FALSE(is_whole("big/", before.next()));
+  m.write(put("other", "v"));
+  const Revision last = finish(begun).revision;
+  m.restart();
+  for (Revision at = before.next(); at < last; at = at.next()) {
+    EXPECT_EQ(m.state().check_whole_deletes(with_prefix("big/0"), at).error().revision, before);
+    EXPECT_FALSE(is_whole("", at));
+    EXPECT_TRUE(is_whole("big0", at) && is_whole("a", at));
+    EXPECT_TRUE(m.state().check_whole_deletes(key(name(0)), at).ok());
+  }
+  EXPECT_TRUE(is_whole("big/", before) && is_whole("big/", last));
+  const std::size_t records = m.tables().size(Table::kMeta);
+  m.apply(compact(last.value() - 1));
+  EXPECT_FALSE(is_whole("big/", Revision(last.value() - 1)));
+  m.apply(compact(last.value()));
+  EXPECT_EQ(m.tables().size(Table::kMeta), records - 1);
+}
+
 TEST_F(Bounded, Delete_KeepsKeysWrittenMeanwhile) {
   fill(2 * kMax);
   m.write(put("_", "not in the range"));

@@ -33,6 +33,41 @@ TEST_F(SessionState, Retry_GetsTheOriginalReplyAndAppliesNothing) {
   }
 }
 
+WriteFill with_fingerprint(std::uint32_t fingerprint, const WriteFill& write) {
+  return [fingerprint, write](schema::Write::Builder builder) {
+    write(builder);
+    builder.setFingerprint(fingerprint);
+  };
+}
+
+TEST_F(SessionState, NumberOfAnotherRequest_IsRefused_UnlessOneHasNoFingerprint) {
+  m.apply(raise_level(kFingerprintLevel - 1));
+  const auto before_rise = numbered(1, with_fingerprint(11, put("a", "1")));
+  m.apply(raise_level(kFingerprintLevel));
+  const auto first = numbered(2, with_fingerprint(22, put("b", "1")));
+  m.restart();
+  EXPECT_EQ(show(numbered(1, with_fingerprint(33, put("c", "1")))), show(before_rise));
+  const Error error = expect<Error>(numbered(2, with_fingerprint(33, put("c", "1"))));
+  EXPECT_EQ(error.cause, ErrorCause::kNumberReused);
+  EXPECT_EQ(error.outcome, Outcome::kNotApplied);
+  EXPECT_EQ(show(numbered(2, with_fingerprint(22, put("b", "1")))), show(first));
+  EXPECT_EQ(show(numbered(2, put("b", "1"))), show(first));
+  EXPECT_EQ(m.get("c"), "");
+}
+
+TEST_F(SessionState, LargeDelete_KeepsItsFingerprint_WithItsFinalReply) {
+  std::vector<WriteFill> puts;
+  for (std::size_t i = 0; i <= limits::kWriteKeysMax; ++i)
+    puts.push_back(put(fmt::format("k{}", i), ""));
+  m.write_all(std::move(puts));
+  m.apply(raise_level(kFingerprintLevel));
+  const auto removal = expect<Unfinished>(numbered(1, with_fingerprint(11, erase(prefix("k")))));
+  while (!m.state().removals().empty()) m.apply(next_batch(removal.number));
+  EXPECT_TRUE(numbered(1, with_fingerprint(22, erase(prefix("x")))).failed());
+  EXPECT_EQ(expect<DeleteResult>(numbered(1, with_fingerprint(11, erase(prefix("k"))))).deleted,
+            limits::kWriteKeysMax + 1);
+}
+
 TEST_F(SessionState, RetryOfAFailure_GetsTheSameFailure) {
   const auto first = numbered(1, cas_value("a", "x", "1"));
   const auto refused = numbered(2, put("a", "1", {.lease = 99}));

@@ -364,7 +364,7 @@ RC_GTEST_PROP(StateProperty, LocksWithTerms_MatchTheReferenceModel, (const Seeds
     const std::string expected = stripped(apply(model, machine.encode(command)));
     RC_ASSERT(stripped(machine.apply(command)) == expected);
   };
-  step(commands::raise_level(kLockTermsLevel));
+  step(commands::raise_level(seeds.size() % 3 == 0 ? kLockTermsLevel : kBreakWaitLevel));
   step(prelude());
   for (const std::uint64_t seed : seeds) {
     machine.set_clock(model.applied());
@@ -378,7 +378,7 @@ RC_GTEST_PROP(StateProperty, LocksWithTerms_MatchTheReferenceModel, (const Seeds
   for (const LeaseRecord& lease : machine.state().leases()) {
     machine.write(commands::revoke(lease.id.value()));
   }
-  machine.set_clock(model.applied() + 10);
+  machine.set_clock(model.applied() + 2000);
   machine.apply(commands::advance_locks());
   RC_ASSERT(machine.tables().size(Table::kLocks) == 0u);
 }

@@ -4,13 +4,17 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
+#include <iomanip>
+#include <sstream>
 #include <string>
 #include <system_error>
 
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
+#include "client/lib/implied_guards.h"
 #include "client/lib/routing/login_file.h"
 #include "raft/base/encoding.h"
 
@@ -185,6 +189,76 @@ Context::Variables Context::child_environment(Variables variables) {
   const Secret& token = has_password() ? lent_token_ : globals_.token;
   if (!token.empty()) variables.emplace_back("COORDCTL_TOKEN", token.reveal());
   return variables;
+}
+
+std::string Context::describe_hold(const Guard& guard) const {
+  const Secret& token = has_password() ? lent_token_ : globals_.token;
+  std::error_code ignored;
+  const std::string certificate = std::filesystem::absolute(globals_.tls.cert_file, ignored);
+  std::ostringstream text;
+  text << std::quoted(guard.lock.name) << ' ' << guard.lock.election << ' ' << guard.token << ' '
+       << (guard.shard ? std::int64_t{*guard.shard} : -1) << ' ' << std::quoted(certificate)
+       << std::quoted(globals_.user) << std::quoted(token.reveal());
+  for (const std::string& endpoint : globals_.endpoints) text << std::quoted(endpoint);
+  return text.str();
+}
+
+// Nothing if the hold has been released, or belongs to another login or cluster.
+std::optional<Guard> Context::guard_in(const HoldFile& hold) const {
+  std::istringstream text(hold.description().value_or(""));
+  Guard guard;
+  std::uint64_t fencing_token = 0;
+  std::int64_t shard = 0;
+  std::string certificate;
+  std::string user;
+  std::string token;
+  text >> std::quoted(guard.lock.name) >> guard.lock.election >> fencing_token >> shard >>
+      std::quoted(certificate) >> std::quoted(user) >> std::quoted(token);
+  guard.token = LockToken(fencing_token);
+  if (shard >= 0) guard.shard = static_cast<std::uint32_t>(shard);
+  const bool same_user = has_password() ? user == globals_.user : token == globals_.token.reveal();
+  std::error_code ignored;
+  const bool same_certificate =
+      certificate == globals_.tls.cert_file ||
+      std::filesystem::equivalent(certificate, globals_.tls.cert_file, ignored);
+  if (!same_user || !same_certificate) return std::nullopt;
+  for (std::string endpoint; text >> std::quoted(endpoint);) {
+    if (std::ranges::contains(globals_.endpoints, endpoint)) return guard;
+  }
+  return std::nullopt;
+}
+
+Status Context::with_guard(const Guard& given, const std::function<Status(const Guard&)>& write) {
+  if (!given.is_none()) return write(given);
+  const std::vector<HoldFile> files = HoldFile::inherited();
+  while (true) {
+    std::vector<std::pair<const HoldFile*, Guard>> holds;  // innermost first
+    for (const HoldFile& file : files) {
+      if (auto guard = guard_in(file)) holds.emplace_back(&file, *std::move(guard));
+    }
+    if (holds.empty()) return write(given);
+    // A write carries only one guard, so the outer holds are checked before it.
+    Status status;
+    for (; holds.size() > 1; holds.pop_back()) {
+      const Result<TxnResult> checked = client().txn(Txn(), {.guard = holds.back().second});
+      if (checked) continue;
+      Error error = checked.error();
+      error.outcome = Outcome::kNotApplied;
+      status = std::move(error);
+      break;
+    }
+    if (status) status = write(holds.front().second);
+    if (status || status.error().code != ErrorCode::kStaleToken) return status;
+    if (!holds.back().first->description()) continue;
+    Error error = status.error();
+    error.message += "; the enclosing hold is lost, and only --unguarded writes without it";
+    return error;
+  }
+}
+
+Result<TxnResult> Context::guarded_txn(const Guard& given, const Txn& txn) {
+  const auto write = [&](const Guard& guard) { return client().txn(txn, {.guard = guard}); };
+  return internal::changes_keys(txn) ? guarded<TxnResult>(given, write) : write(given);
 }
 
 void write_key_value(JsonWriter& json, const KeyValue& record) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -9,6 +10,7 @@
 #include <vector>
 
 #include "client/coordctl/io/console.h"
+#include "client/coordctl/process/hold_file.h"
 #include "coord/client.h"
 #include "raft/base/error.h"
 
@@ -59,8 +61,27 @@ class Context final {
   // Without a password or token.
   ClientOptions anonymous_options() const;
 
+  // The ChildOptions::hold that guards the command's writes. Call child_environment() first.
+  std::string describe_hold(const Guard& guard) const;
+  // Calls `write` with `given`. For Guard::none(), it gets the guard of the innermost enclosing
+  // hold with these endpoints and this login. It is called again if that hold's release has
+  // overtaken it.
+  template <class T>
+  Result<T> guarded(const Guard& given, const std::function<Result<T>(const Guard&)>& write) {
+    std::optional<Result<T>> result;
+    const Status status = with_guard(given, [&](const Guard& guard) {
+      result = write(guard);
+      return result->ok() ? Status() : Status(result->error());
+    });
+    return status ? *std::move(result) : Result<T>(status.error());
+  }
+  // The same for a transaction. One that only reads takes no guard from a hold.
+  Result<TxnResult> guarded_txn(const Guard& given, const Txn& txn);
+
  private:
   Status load_login_file();
+  std::optional<Guard> guard_in(const HoldFile& hold) const;
+  Status with_guard(const Guard& given, const std::function<Status(const Guard&)>& write);
 
   Globals globals_;
   Printer out_;

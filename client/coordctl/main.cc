@@ -243,7 +243,7 @@ Status check_variables(const CLI::App& app, const CLI::App& command, const Print
   const bool uses_default = needs_cluster(command) && app.get_option("--endpoints")->empty() &&
                             app.get_option("--login")->empty();
   constexpr std::string_view kPrefix = "COORDCTL_";
-  std::vector<std::string> known = {"PASSWORD", "TOKEN", "TOKEN_UPDATES"};
+  std::vector<std::string> known = {"PASSWORD", "TOKEN", "TOKEN_UPDATES", "HOLDS"};
   for (const CLI::Option* option : app.get_options()) {
     if (!option->get_envname().empty())
       known.push_back(option->get_envname().substr(kPrefix.size()));

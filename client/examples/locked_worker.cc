@@ -3,8 +3,8 @@
 //   locked_worker --endpoints 127.0.0.1:4701,127.0.0.1:4702 --rounds 10 bob
 //
 // A read-modify-write is correct only if no other worker writes in between, which the lock ensures.
-// If a worker is paused midway and resumes after losing the lock, its write is rejected because its
-// fencing token is stale.
+// If a worker is paused midway and resumes after losing the lock, its write is rejected: the lock
+// guards the writes of its thread.
 #include <coord/client.h>
 
 #include <cstdio>
@@ -36,7 +36,7 @@ coord::Result<Round> add_one(coord::Client& client, const std::string& lock_name
   const long count = before->found() ? std::stol(before->value()) + 1 : 1;
   // Simulates work, and stops early if the lock is lost.
   coord::example::sleep_unless(stop, lock->stop_token(), thinking);
-  auto put = client.put(key, std::to_string(count), {.guard = lock->guard()});
+  auto put = client.put(key, std::to_string(count));
   if (!put.ok()) return put.error();
   return Round{.count = count, .token = lock->token().value()};
   // The destructor releases the lock.

@@ -16,7 +16,8 @@ namespace {
 
 using coord::milliseconds;
 
-// Runs on a thread of its own. If it returns the error of an outage, it runs again.
+// Runs on a thread of its own, whose writes the shard guards. If it returns the error of an outage,
+// it runs again.
 coord::Status advance_offset(coord::Client& client, const std::string& group, coord::Shard& shard) {
   const std::string key = "offsets/" + group + "/" + std::to_string(shard.number());
   const auto saved = client.get(key);
@@ -25,7 +26,7 @@ coord::Status advance_offset(coord::Client& client, const std::string& group, co
   std::printf("shard %u continues at %ld\n", shard.number(), offset);
   std::fflush(stdout);
   do {
-    const auto put = client.put(key, std::to_string(++offset), {.guard = shard.guard()});
+    const auto put = client.put(key, std::to_string(++offset));
     if (!put.ok()) return put.error();
   } while (coord::example::sleep_unless(shard.stop_token(), {}, milliseconds(200)));
   return {};

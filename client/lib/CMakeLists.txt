@@ -9,6 +9,7 @@ coord_library(coord SOURCES
   routing/directory_logins.cc
   engine.cc
   handles.cc
+  implied_guards.cc
   live_watch.cc
   locks.cc
   loops/group.cc

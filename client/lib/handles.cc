@@ -16,8 +16,9 @@ SessionState::~SessionState() {
 
 HoldState::~HoldState() {
   if (engine == nullptr) return;
+  live->guards.store(false);
   live->in_use.store(false);
-  if (live->gone.load()) return;
+  if (live->gone.load() && !live->must_let_go.load()) return;
   engine->submit(
       make_lambda_job([live = live](Core& core) { core.spawn(core.release_quietly(live)); }));
 }

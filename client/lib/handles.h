@@ -53,6 +53,7 @@ class ShardState final {
         failures(std::move(failures)),
         wake_worker(std::move(wake_worker)) {}
   ~ShardState() {
+    live->guards.store(false);
     live->in_use.store(false);
     wake_worker();
   }

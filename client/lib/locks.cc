@@ -71,12 +71,21 @@ void forget(const LiveLock& hold) {
   hold.session->locks.erase(hold.token);
 }
 
-// Reports that the lock was broken, unless it has been released or lost meanwhile.
+// Reports that the lock was broken, unless it has been released or lost meanwhile. It stays in the
+// session, whose end would pass it on under running work.
 void lose_broken(LiveLock& hold) {
   // The name may already be reserved for the session's next request.
   if (hold.gone.load()) return;
+  hold.must_let_go.store(true);
   hold.lose();
-  forget(hold);
+  hold.session->unreserve(hold.names);
+}
+
+// Returns true once for a broken hold, whose holder must then send the release.
+bool take_broken(LiveLock& hold) {
+  if (!hold.must_let_go.exchange(false)) return false;
+  hold.session->locks.erase(hold.token);
+  return true;
 }
 
 // Lock.await returns at once for a holder. Unlike other reads it is exempt from the rate limit.
@@ -264,7 +273,7 @@ rpc::Task<Locks::Acquired> Locks::acquire_in_one_session(Claim& claim) {
   if (is_definitive(error.code) || !claim.placed) {
     session->unreserve(names);
   } else {
-    tasks_.add(release_until_confirmed(wanted.lock, names, session));
+    tasks_.add(release_until_confirmed(wanted.lock, LockToken(), names, session));
   }
   co_return error;
 }
@@ -351,7 +360,7 @@ rpc::Task<Result<LockStatus>> Locks::leave(LockName lock, std::shared_ptr<LiveSe
   co_return co_await writes_.write(std::move(write), session, milliseconds(0));
 }
 
-rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockNames names,
+rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockToken token, LockNames names,
                                                std::shared_ptr<LiveSession> session) {
   // A lost session stays in the cluster for as long as an outage lasts, and its other locks may
   // keep it from being revoked.
@@ -361,44 +370,59 @@ rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockNames names,
   };
   for (bool again = false; !sessions_.closed(); again = true) {
     if (again) co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
-    ReleaseWrite write{.lock = lock, .lease = session->id, .token = {}};
+    // A release without the token would count as a break, and would not let go of one.
+    if (token.is_zero()) {
+      auto left = co_await leave(lock, session);
+      if (!left.ok() && is_retried(left.error())) continue;
+      if (!left.ok() || !std::holds_alternative<Granted>(*left)) break;
+      token = std::get<Granted>(*left).token;
+    }
+    ReleaseWrite write{.lock = lock, .lease = session->id, .token = token};
     auto released = co_await writes_.write(std::move(write), session, milliseconds(0));
-    if (!released.ok() && is_retried(released.error())) continue;
-    auto left = co_await leave(lock, session);
-    if (!left.ok() && is_retried(left.error())) continue;
-    // Granted between the release and the cancel: release again.
-    if (left.ok() && std::holds_alternative<Granted>(*left)) continue;
-    break;
+    if (released.ok() || !is_retried(released.error())) break;
   }
   session->unreserve(names);
 }
 
 rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
+  if (hold->awaits_writes(environment_.clock())) co_await await_writes(*hold);
   hold->in_use.store(false);
   if (!hold->gone.load() && !hold->session->alive(environment_.clock())) {
     sessions_.lose(*hold->session, Sessions::Loss::kByClock);
     co_return expired(*hold->session);
   }
-  if (hold->gone.exchange(true)) {
-    if (hold->session->refusal.has_value()) co_return *hold->session->refusal;
-    co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
-  }
   auto session = hold->session;
   ReleaseWrite write{.lock = hold->lock, .lease = session->id, .token = hold->token};
+  if (hold->gone.exchange(true)) {
+    if (take_broken(*hold)) {
+      const Status sent = co_await writes_.write(std::move(write), session, timeout);
+      if (!sent.ok() && is_undecided(sent.error().code))
+        tasks_.add(release_until_confirmed(hold->lock, hold->token, {}, session));
+    }
+    if (session->refusal.has_value()) co_return *session->refusal;
+    co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
+  }
   Status status = co_await writes_.write(std::move(write), session, timeout);
   if (status.ok() || is_definitive(status.error().code)) {
     forget(*hold);
   } else {
-    tasks_.add(release_until_confirmed(hold->lock, hold->names, session));
+    tasks_.add(release_until_confirmed(hold->lock, hold->token, hold->names, session));
   }
   co_return status;
 }
 
 void Locks::end(LiveLock& hold, const Status& written) {
   hold.in_use.store(false);
+  if (take_broken(hold) && !written.ok())
+    tasks_.add(release_until_confirmed(hold.lock, hold.token, {}, hold.session));
   if (hold.gone.exchange(true)) return;
   if (written.ok()) return forget(hold);
-  tasks_.add(release_until_confirmed(hold.lock, hold.names, hold.session));
+  tasks_.add(release_until_confirmed(hold.lock, hold.token, hold.names, hold.session));
+}
+
+rpc::Task<void> Locks::await_writes(const LiveLock& hold) {
+  while (hold.awaits_writes(environment_.clock()))
+    co_await environment_.timer.afterDelay(to_kj(kGuardedWritesPoll));
 }
 
 rpc::Task<Status> Locks::proclaim(std::shared_ptr<LiveLock> hold, std::string value) {

@@ -4,8 +4,9 @@
 // A lease can hold or wait for a given lock only once, so each concurrent request for the same lock
 // uses its own session (Sessions::reserve), and the servers alone order the waiters. The lock name
 // stays reserved in the session until a server confirms the release: after an unknown outcome, the
-// release is retried until a member responds, even if the session is lost meanwhile. I/O thread,
-// unless noted.
+// release is retried until a member responds, even if the session is lost meanwhile. A broken hold
+// frees its name at once, but stays in its session until its holder lets go. I/O thread, unless
+// noted.
 #pragma once
 
 #include <kj/async.h>
@@ -21,6 +22,9 @@
 #include "client/lib/writes.h"
 
 namespace coord::internal {
+
+// How often a release checks whether LiveLock::awaits_writes(). Any thread can end that wait.
+inline constexpr Duration kGuardedWritesPoll = milliseconds(2);
 
 class LiveLock final {
  public:
@@ -40,6 +44,16 @@ class LiveLock final {
   std::atomic<bool> gone{false};  // released, or lost
   // The holder has not released it or destroyed its handle, so its work may run even after a loss.
   std::atomic<bool> in_use{true};
+  // The cluster has ended the hold, and the next holder may be waiting for a release with its
+  // token. Set before `gone`. Unlike after a loss by the clock, that release cannot skip the delay.
+  std::atomic<bool> must_let_go{false};
+  // It guards a thread, and so many writes have taken its guard: see implied_guards.h.
+  std::atomic<bool> guards{false};
+  std::atomic<std::size_t> guarded_writes{0};
+  // Its guard has ended, and a release could still make one of those writes fail.
+  bool awaits_writes(Instant now) const {
+    return !guards.load() && guarded_writes.load() > 0 && held(now);
+  }
   std::stop_source stop;
   std::atomic<bool> is_watched{false};  // by the DeadlineWatchdog
   std::atomic<bool> timed_out{false};   // JobOptions::max_time has passed; set before `stop`
@@ -103,6 +117,8 @@ class Locks final : private kj::TaskSet::ErrorHandler {
   // Ends a hold after a write that releases it. If that has failed, it is released in the
   // background.
   void end(LiveLock& hold, const Status& written);
+  // Returns when a release can no longer overtake a write with the hold's implied guard.
+  rpc::Task<void> await_writes(const LiveLock& hold);
 
  private:
   using Acquired = Result<std::shared_ptr<LiveLock>>;
@@ -132,7 +148,8 @@ class Locks final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Result<LockStatus>> enter(Claim& claim, std::shared_ptr<LiveSession> session);
   rpc::Task<Result<LockStatus>> await(Claim& claim, std::shared_ptr<LiveSession> session);
   rpc::Task<Result<LockStatus>> leave(LockName lock, std::shared_ptr<LiveSession> session);
-  rpc::Task<void> release_until_confirmed(LockName lock, LockNames names,
+  // With a zero token, withdraws a request that may have been granted. Then unreserves `names`.
+  rpc::Task<void> release_until_confirmed(LockName lock, LockToken token, LockNames names,
                                           std::shared_ptr<LiveSession> session);
   rpc::Task<void> monitor_new_locks();
   // Long-polls while the lock is held, because an operator can break it or revoke its session.

@@ -4,7 +4,6 @@
 // unconfirmed hold cannot be given up alone: the cluster may still have it, and only the session's
 // expiry passes it on with its delay, and without the help of work that may not stop.
 #include <algorithm>
-#include <limits>
 #include <utility>
 
 #include "client/lib/locks.h"
@@ -15,8 +14,6 @@
 namespace coord::internal {
 namespace {
 
-// A cluster of 0.8 may record no breaks. Then only a holder's poll finds one.
-constexpr std::uint64_t kBreaksNotRecorded = std::numeric_limits<std::uint64_t>::max();
 // Polls rely on renewals to notice a hung member, and a wait may end long before a rival starts.
 constexpr Duration kRenewalLate = milliseconds(500);
 
@@ -39,10 +36,9 @@ kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id,
     if (results.size() != 1)
       return make_error(ErrorCode::kInternal, "one renewal, {} results", results.size());
     if (results[0].isFailure()) return to_error(results[0].getFailure());
-    const std::uint64_t lost_at = results[0].getLostAt();
     take({.ttl = milliseconds(results[0].getTtlMs()),
           .leader = MemberId(answer.getHeader().getMemberId()),
-          .lost_at = Revision(lost_at == kBreaksNotRecorded ? 0 : lost_at)});
+          .lost_at = Revision(results[0].getLostAt())});
     if (!attempt.connection.closed()) attempt.connection.last_renewal = kj::mv(answer);
     return {};
   });

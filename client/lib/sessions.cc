@@ -33,11 +33,12 @@ Duration shortest_ttl(const std::vector<std::shared_ptr<LiveSession>>& sessions)
   return sessions.empty() ? Duration(0) : std::ranges::min(sessions, {}, &LiveSession::ttl)->ttl;
 }
 
-// The holds that are neither released nor broken.
+// The holds that are not released. That includes the broken ones whose holders have yet to let go.
 std::vector<std::shared_ptr<LiveLock>> holds_of(const LiveSession& session) {
   std::vector<std::shared_ptr<LiveLock>> holds;
   for (const auto& [token, weak] : session.locks) {
-    if (auto hold = weak.lock(); hold != nullptr && !hold->gone.load())
+    if (auto hold = weak.lock();
+        hold != nullptr && (!hold->gone.load() || hold->must_let_go.load()))
       holds.push_back(std::move(hold));
   }
   return holds;
@@ -255,6 +256,11 @@ void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
 }
 
 rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant deadline) {
+  const auto awaits_writes = [this](const auto& hold) {
+    return hold->awaits_writes(environment_.clock());
+  };
+  while (std::ranges::any_of(holds_of(*session), awaits_writes))
+    co_await environment_.timer.afterDelay(to_kj(kGuardedWritesPoll));
   lose_if_expired(*session);
   if (session->ended.load()) {
     co_return make_error(ErrorCode::kSessionExpired,
@@ -325,7 +331,8 @@ void Sessions::tidy(const std::shared_ptr<LiveSession>& session) {
   if (session->ended.load()) return;
   std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
   const Instant now = environment_.clock();
-  if (session->names.empty() && now - session->last_used > Duration(session->ttl) &&
+  if (session->names.empty() && holds_of(*session).empty() &&
+      now - session->last_used > Duration(session->ttl) &&
       std::ranges::count(extra_, session) > 0) {
     tasks_.add(close(session, now + kRevokeTimeout).promise().ignoreResult());
   } else if (session->unacknowledged_bytes > kUnacknowledgedBytesMax &&
@@ -362,25 +369,33 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   const auto place = std::find_if(open_.begin(), open_.end(), is_it);
   const auto lost = place == open_.end() ? nullptr : *place;
   std::vector<std::shared_ptr<LiveLock>> locks = holds_of(session);
+  // If the session was killed, the next holders wait for these.
+  if (loss == Loss::kByServer) {
+    for (const auto& hold : locks) hold->must_let_go.store(true);
+  }
+  const bool has_claims = !locks.empty() || !session.names.empty();
   end(session);
-  if (loss == Loss::kByServer || lost == nullptr) return;
+  if (lost == nullptr || (loss == Loss::kByServer && !has_claims)) return;
   // A revocation would skip the delay, which is for exactly this case.
-  if (std::ranges::any_of(locks, [](const auto& hold) { return hold->has_delay; })) return;
-  tasks_.add(revoke_when_unused(lost, std::move(locks)));
+  const auto needs_delay = [](const auto& hold) {
+    return hold->has_delay && !hold->must_let_go.load();
+  };
+  if (std::ranges::any_of(locks, needs_delay)) return;
+  tasks_.add(revoke_when_unused(lost, loss, std::move(locks)));
 }
 
 // A revocation passes the session's locks on at once, so it waits until their holders have stopped
 // and the session's validity is over. If a holder does not stop, the lease is left to expire. It
 // also waits for outstanding writes, whose outcomes the servers remember only while the session
-// exists.
-rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> session,
+// exists. If the servers have ended the session, it only lets go of holds that were killed.
+rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> session, Loss loss,
                                              std::vector<std::shared_ptr<LiveLock>> locks) {
-  const auto in_use = [&] {
-    return environment_.clock() < session->valid_until() || any_in_use(locks);
-  };
   const Instant until = environment_.clock() + Duration(session->ttl);
+  const auto is_needed = [&](Instant now) {
+    return now < session->valid_until() || (session->has_outstanding() && now < until);
+  };
   lost_[session->id] = locks;
-  while (in_use() || (session->has_outstanding() && environment_.clock() < until)) {
+  while (any_in_use(locks) || (loss != Loss::kByServer && is_needed(environment_.clock()))) {
     co_await environment_.timer.afterDelay(to_kj(kExpireInterval));
   }
   co_await revoke_until_answered(session->id);

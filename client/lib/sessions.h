@@ -84,7 +84,7 @@ class LiveSession final {
   // Adds all of `wanted` to `names`, or returns false if one of them is there.
   bool reserve(const LockNames& wanted);
   void unreserve(const LockNames& reserved);
-  // Unreleased locks, to notify when the session is lost or closed.
+  // Unreleased locks, also broken ones, to notify when the session is lost or closed.
   std::map<LockToken, std::weak_ptr<LiveLock>> locks;
   Instant last_used{};
   Renewed renewed;
@@ -155,7 +155,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Status> revoke(std::vector<LeaseId> leases, Instant deadline);
   void begin(std::shared_ptr<LiveSession> session, Instant sent);
   rpc::Task<void> revoke_until_answered(LeaseId id);
-  rpc::Task<void> revoke_when_unused(std::shared_ptr<LiveSession> session,
+  rpc::Task<void> revoke_when_unused(std::shared_ptr<LiveSession> session, Loss loss,
                                      std::vector<std::shared_ptr<LiveLock>> locks);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
   void set_proven(const std::shared_ptr<Connection>& connection);

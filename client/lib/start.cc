@@ -1,6 +1,7 @@
 // internal::start(): wraps each operation in a Job and submits it to the Engine.
 #include "client/lib/engine.h"
 #include "client/lib/handles.h"
+#include "client/lib/implied_guards.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/routing/environment.h"
 #include "client/lib/typed_request.h"
@@ -91,11 +92,32 @@ concept IsRead = requires(schema::Read::Builder target, const Op& op) {
   encode(target, op);
 };
 
+// Runs on the caller's thread, so that its writes and releases take effect in the order of their
+// calls. Returns what a write must keep.
 template <class Op>
-std::unique_ptr<Job> make_job(Op op, CompletionPtr<typename Op::Response> completion) {
+std::shared_ptr<void> apply_implied_guards(const Engine& engine, Op& op) {
+  if constexpr (std::is_same_v<Op, op::Transact>) {
+    if (!changes_keys(op.txn)) return nullptr;
+  }
+  if constexpr (requires { op.options.guard; }) {
+    return imply_guard(engine, op.options.guard);
+  } else if constexpr (std::is_same_v<Op, op::Release> || std::is_same_v<Op, op::FinishAttempt>) {
+    op.hold->live->guards.store(false);
+  } else if constexpr (std::is_same_v<Op, op::CloseSession>) {
+    if (!op.abandon) end_guards_of(engine, *op.session->live);
+  }
+  return nullptr;
+}
+
+template <class Op>
+std::unique_ptr<Job> make_job(const Engine& engine, Op op,
+                              CompletionPtr<typename Op::Response> completion) {
+  std::shared_ptr<void> implied_guard = apply_implied_guards(engine, op);
   if constexpr (IsWrite<Op>) {
     const milliseconds timeout = timeout_of(op);
-    return std::make_unique<TypedWrite<Op>>(std::move(op), std::move(completion), timeout);
+    auto write = std::make_unique<TypedWrite<Op>>(std::move(op), std::move(completion), timeout);
+    write->implied_guard = std::move(implied_guard);
+    return write;
   } else if constexpr (IsRead<Op>) {
     return std::make_unique<TypedRead<Op>>(std::move(op), std::move(completion));
   } else if constexpr (std::is_same_v<Op, op::WatchNext>) {
@@ -118,7 +140,7 @@ void start(const EnginePtr& engine, Op op, CompletionPtr<typename Op::Response> 
     // Choose the id here, so that a lost response cannot leave a lease with an unknown id.
     if (op.options.id.is_zero()) op.options.id = random_lease_id(engine->random());
   }
-  engine->submit(make_job(std::move(op), std::move(completion)));
+  engine->submit(make_job(*engine, std::move(op), std::move(completion)));
 }
 
 #define COORD_START(Op) \

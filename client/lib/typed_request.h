@@ -43,7 +43,7 @@ inline std::optional<Error> check_guard(const Guard& guard) {
   if (guard.lock == LockName() && guard.token.is_zero() && !guard.shard.has_value()) {
     if (guard.may_be_empty) return std::nullopt;
     return make_error(ErrorCode::kInvalidArgument,
-                      "the guard is empty: to write without one, omit it or pass Guard::none()");
+                      "the guard is empty: to write without one, pass Guard::unguarded()");
   }
   if (!guard.token.is_zero() && guard.token != Guard::kInvalidToken) return std::nullopt;
   return make_error(ErrorCode::kStaleToken,

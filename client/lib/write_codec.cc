@@ -345,6 +345,7 @@ void encode(schema::Write::Builder target, const op::LeaseGrant& op) {
 
 void encode(schema::Write::Builder target, const op::LeaseRevoke& op) {
   target.setLeaseRevoke(op.id.value());
+  target.setEnding(static_cast<schema::LeaseEnding>(op.ending));
 }
 
 void encode(schema::Write::Builder target, const op::BreakLock& op) {

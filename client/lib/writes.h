@@ -22,6 +22,7 @@ class WriteRequest : public Request {
   // The caller chose the session, so it is never replaced by another.
   bool bound = false;
   Sequence sequence;
+  std::shared_ptr<void> implied_guard;  // delays the release of its hold: see imply_guard()
 };
 
 class Writes final : public Pipeline {

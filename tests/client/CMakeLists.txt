@@ -4,10 +4,10 @@ coord_test_library(client_test_support SOURCES cluster.cc faults.cc simulated_cl
 
 coord_test(client_test SOURCES calls_test.cc discovery_test.cc fleet_test.cc membership_test.cc
                               one_cluster_test.cc write_test.cc lock_test.cc login_test.cc services_test.cc
-                              job_test.cc renewal_test.cc stay_test.cc watch_test.cc
+                              break_test.cc job_test.cc renewal_test.cc stay_test.cc watch_test.cc
            DEPS client_test_support coord LABELS unit)
 
-coord_test(client_threads_test SOURCES threads_test.cc
+coord_test(client_threads_test SOURCES implied_guard_test.cc threads_test.cc
            DEPS client_test_support coord LABELS threads TIMING WhenItOutlivesTheClient)
 
 # The Go client's tests lie next to its code, where Go expects them.

@@ -309,14 +309,10 @@ TEST_F(HeldLockTest, ClosedClient_LeavesARefusedSession_WhileItsLockIsInUse) {
 TEST_F(HeldLockTest, ClosedClient_LeavesOnlySessionsWithALiveHoldToExpire) {
   const Session idle = perform(op::OpenSession{}).value();
   const Session done = perform(op::OpenSession{}).value();
-  const Session broken = perform(op::OpenSession{}).value();
-  const Lock lost = lock("lost", {.session = broken}).value();
-  break_lock(commands::lock("lost"));
-  ASSERT_TRUE(pass_until([&] { return !lost.held(); }));
   ASSERT_TRUE(lock("done", {.session = done}).ok());  // its release is not sent yet
   destroy_client();
   settle();
-  for (const Session& session : {idle, done, broken}) EXPECT_TRUE(is_revoked(session));
+  for (const Session& session : {idle, done}) EXPECT_TRUE(is_revoked(session));
   pass(seconds(1));
   EXPECT_EQ(claims(), 1u);
   EXPECT_TRUE(pass_until([&] { return claims() == 0; }, seconds(3)));

@@ -161,6 +161,83 @@ TEST_F(OneClusterTest, RefusedClient_Works_OnceTheMembersAreOneCluster) {
   EXPECT_TRUE(held.ok()) << held.error().message;
 }
 
+// The only endpoint is a name for all three members. Its connections arrive at the first one.
+class OneNameTest : public OneClusterTest {
+ protected:
+  OneNameTest() {
+    options.endpoints = {"all:1"};
+    network().addresses["all:1"] = "member1:1,member2:1,member3:1";
+    network().route = [](const std::string& to) { return to == "all:1" ? "member1:1" : to; };
+  }
+  Duration time_of_first_write() {
+    destroy_client();
+    const Instant begin = now();
+    const auto stored = put("a", "1");
+    EXPECT_TRUE(stored.ok()) << stored.error().message;
+    return now() - begin;
+  }
+};
+
+TEST_F(OneNameTest, AddressesOfTwoClusters_AreRefused_UntilTheyAreOne) {
+  cluster.restart_alone(2);
+  const Error error = lock("l").error();
+  expect_refused(error);
+  EXPECT_THAT(error.message, HasSubstr("member3:1"));
+  pass(seconds(30));
+  expect_refused(put("a", "1").error());
+  EXPECT_EQ(writes(), 0u);
+  cluster.rejoin(2);
+  pass(seconds(11));
+  EXPECT_TRUE(put("a", "1").ok());
+}
+
+TEST_F(OneNameTest, AddressThatAnswersLate_IsWaitedFor) {
+  network().addresses["all:1"] = "member1:1,member3:1";
+  cluster.restart_alone(2);
+  delay_logins(2, 400);
+  expect_refused(put("a", "1").error());
+  EXPECT_EQ(writes(), 0u);
+}
+
+TEST_F(OneNameTest, Client_StaysRefused_IfTheNameDropsItsCluster) {
+  cluster.restart_alone(2);
+  expect_refused(put("a", "1").error());
+  network().addresses["all:1"] = "member3:1";
+  pass(seconds(30));
+  expect_refused(put("a", "1").error());
+}
+
+TEST_F(OneNameTest, DownSilentAndUnjoinedAddresses_CostLittleTime) {
+  EXPECT_EQ(time_of_first_write(), Duration(0));
+  member(2).stopped = true;
+  EXPECT_LE(time_of_first_write(), milliseconds(50));
+  member(2).stopped = false;
+  member(2).up = false;
+  EXPECT_EQ(time_of_first_write(), Duration(0));
+  member(2).up = true;
+  member(2).on(kLogin).always = Fault{.edit_response = [](Reader, Builder response) {
+    response.as<schema::Coord::LoginResults>().getHeader().setClusterId(0);
+  }};
+  EXPECT_EQ(time_of_first_write(), Duration(0));
+}
+
+TEST_F(OneNameTest, AddressThatDropsPackets_GetsOnlyTheShortWait) {
+  network().addresses["all:1"] = "member1:1," + std::string(PipeNetwork::kBlackHole);
+  EXPECT_LE(time_of_first_write(), milliseconds(50));
+}
+
+TEST_F(OneNameTest, NameOfManyAddresses_CountsOnceForTheMajority) {
+  options.endpoints = {"all:1", "member3:1"};
+  network().addresses["all:1"] = "member1:1,member2:1";
+  cluster.configure({1, 2});
+  cluster.restart_alone(2);
+  member(2).up = false;
+  ASSERT_TRUE(put("a", "1").ok());
+  member(2).up = true;
+  pass(seconds(30));
+  expect_refused(put("a", "2").error());
+}
+
 enum class Down { kRefusing, kSilent, kSilentAndConnected };
 enum class Wait { kLock, kCampaign, kJob, kJoin, kView, kWatch, kObserver };
 

@@ -199,15 +199,5 @@ TEST_F(RenewalTest, Release_FollowsTheGuardedWritesThatWereStartedBeforeIt) {
   EXPECT_FALSE(cluster.state().lock(commands::lock("l")).has_value());
 }
 
-TEST_F(RenewalTest, Renewals_Count_AtAClusterThatRecordsNoBreaks) {
-  renewals.always = Fault{.edit_response = [](Reader, Builder response) {
-    for (auto result : response.as<schema::Lease::RenewResults>().getResults())
-      result.setLostAt(UINT64_MAX);
-  }};
-  const auto held = lock("l");
-  lag_everywhere();
-  EXPECT_TRUE(held->held());
-}
-
 }  // namespace
 }  // namespace coord::scripted

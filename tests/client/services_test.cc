@@ -155,7 +155,7 @@ TEST_F(ServicesTest, FailingShard_IsMarkedOncePerFailure_PausesEverLonger_AndRec
 TEST_F(ServicesTest, GrantBehindHungWork_IsMarked_IfFailuresAreHandled) {
   Worker& a = join("a", {.shards = 2, .on_error = [](const Shard&, const Error&) {}});
   ASSERT_TRUE(comes_to_run(a, 2));
-  ASSERT_TRUE(perform(op::BreakShard{"g", 1, a.shards.at(1).token(), {}}).ok());
+  ASSERT_TRUE(perform(op::BreakShard{"g", 1, a.shards.at(1).token(), {.skip_delay = true}}).ok());
   pass(seconds(11));
   EXPECT_EQ(shown().shards.at(1).trouble, ShardTrouble::kHung);
   EXPECT_EQ(a.stopping(), 1u);
@@ -167,7 +167,7 @@ TEST_F(ServicesTest, GrantBehindHungWork_IsMarked_IfFailuresAreHandled) {
 TEST_F(ServicesTest, GrantBehindHungWork_OtherwiseMakesTheWorkerLeave_UntilThatEnds) {
   Worker& a = join("a", {.shards = 1});
   ASSERT_TRUE(comes_to_run(a, 1));
-  ASSERT_TRUE(perform(op::BreakShard{"g", 0, a.shards.at(0).token(), {}}).ok());
+  ASSERT_TRUE(perform(op::BreakShard{"g", 0, a.shards.at(0).token(), {.skip_delay = true}}).ok());
   pass(seconds(1));
   Worker& b = join("b", {.shards = 1});
   pass(seconds(10));

@@ -13,11 +13,12 @@ kj::Promise<kj::Own<kj::NetworkAddress>> PipeNetwork::parseAddress(kj::StringPtr
                                                                    kj::uint) {
   const std::string text = address.cStr();
   auto connect = [this, text]() -> kj::Promise<kj::Own<kj::AsyncIoStream>> {
+    if (text == kBlackHole) return kj::NEVER_DONE;
     auto pipe = kj::newTwoWayPipe();
     if (cluster_.connect(route(text), kj::mv(pipe.ends[0]))) return kj::mv(pipe.ends[1]);
     return KJ_EXCEPTION(DISCONNECTED, "connection refused");
   };
-  auto parsed = address_of({text, kj::mv(connect)});
+  auto parsed = address_of({addresses.contains(text) ? addresses.at(text) : text, kj::mv(connect)});
   return look_up().then([parsed = kj::mv(parsed)]() mutable { return kj::mv(parsed); });
 }
 

@@ -7,6 +7,7 @@
 
 #include <asio/associated_executor.hpp>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -23,6 +24,8 @@ namespace coord::scripted {
 // Connects to members by name.
 class PipeNetwork final : public rpc::TextNetwork {
  public:
+  static constexpr const char* kBlackHole = "nowhere:1";  // never accepts or refuses
+
   explicit PipeNetwork(Cluster& cluster) : cluster_(cluster) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr address, kj::uint) override;
@@ -30,6 +33,8 @@ class PipeNetwork final : public rpc::TextNetwork {
   // Where a new connection to an address arrives.
   using Router = std::function<std::string(const std::string&)>;
   Router route = [](const std::string& address) { return address; };
+  // What a lookup finds for a name, separated by commas; by default the name itself.
+  std::map<std::string, std::string> addresses;
   // Delays or fails each name lookup.
   std::function<kj::Promise<void>()> look_up = [] { return kj::READY_NOW; };
 

@@ -173,7 +173,7 @@ class OneMember(unittest.TestCase):
     def test_restarted_member_guesses_no_cause_and_counts_what_it_cannot_show(self):
         self.release(self.acquire("l"))
         self.acquire("l")
-        self.cluster.coordctl("lock", "--break", "l")
+        self.cluster.coordctl("lock", "--break", "l", "--skip-delay")
         self.acquire("l", self.session(ttl="2s"))
         kept = self.acquire("l", wait="20s")
         crowd = [self.acquire("crowd", mode="shared") for _ in range(33)]

@@ -50,6 +50,7 @@ CLI::Option* add_duration(CLI::App& command, const std::string& name,
 void add_wait(CLI::App& command, std::optional<milliseconds>& wait);
 void add_delay(CLI::App& command, milliseconds& delay);
 void add_grace(CLI::App& command, milliseconds& grace);
+void add_unguarded(CLI::App& command, bool& unguarded);
 
 // An option that takes a time, or a duration ago. The help gets examples.
 CLI::Option* add_time(CLI::App& command, const std::string& name,

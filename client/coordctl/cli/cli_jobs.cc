@@ -37,6 +37,7 @@ void add_job_run(CLI::App& job, Action& action, const Globals& globals) {
                "How long the others wait for a host that has died; default: 10s");
   add_delay(run, options.delay);
   add_grace(run, arguments->grace);
+  add_unguarded(run, options.unguarded);
   add_wait(run, options.wait);
   add_duration(run, "--max-time", options.max_time,
                "Terminate the command after this time, and exit with 5; default: no limit");
@@ -51,7 +52,7 @@ void add_job_run(CLI::App& job, Action& action, const Globals& globals) {
       "An attempt can die after its effect, so give COORD_JOB_KEY to other systems as an\n"
       "idempotency key: it is the same for all attempts of a run. The command's environment\n"
       "also has COORD_JOB_NAME, COORD_JOB_ID, COORD_JOB_ATTEMPT (from 1), COORD_JOB_TOKEN (the\n"
-      "fencing token) and the variables of lock, so --guard lock works.\n\n"
+      "fencing token) and the variables of lock. Its writes are guarded, as under lock.\n\n"
       "Put the work inside sh -c '...', with its redirections, pipes and &&. Outside the quotes\n"
       "they run at every call, also if the run is done, and a > then empties its file.\n\n"
       "  coordctl job run schema --id v42 -- sh -c './migrate && ./seed'\n\n"

@@ -30,7 +30,8 @@ void add_lease(CLI::App& app, Action& action) {
   add_duration(grant, "TTL", *bind_argument<milliseconds>(grant, action, lease_grant),
                "Time to live after the last renewal, e.g. 10s")
       ->required();
-  CLI::App& revoke = *lease.add_subcommand("revoke", "Revoke a lease and delete its keys");
+  CLI::App& revoke = *lease.add_subcommand(
+      "revoke", "Revoke a lease: delete its keys, and free its locks at once");
   add_lease_id(revoke, *bind_argument<LeaseId>(revoke, action, lease_revoke));
   CLI::App& keepalive =
       *lease.add_subcommand("keepalive", "Keep renewing a lease until interrupted");
@@ -57,10 +58,18 @@ void add_session(CLI::App& app, Action& action) {
   CLI::App& show =
       *session.add_subcommand("show", "Show a session's client, keys, and held and awaited locks");
   CLI::App& kill =
-      *session.add_subcommand("kill", "End a session: release its locks and delete its keys");
+      *session.add_subcommand("kill", "End a session: break its locks and delete its keys");
   const std::string help = "The session ID, as printed by `session list`";
   add_number(show, "ID", *bind_argument<LeaseId>(show, action, session_show), help)->required();
-  add_number(kill, "ID", *bind_argument<LeaseId>(kill, action, session_kill), help)->required();
+  auto killed = bind_arguments<KillArguments>(kill, action, session_kill);
+  add_number(kill, "ID", killed->id, help)->required();
+  kill.add_flag("--skip-delay", killed->skip_delay,
+                "Pass its locks and shards on at once, also after an earlier kill");
+  kill.footer(
+      "The next holder waits until the former one has stopped, at most for the session's TTL.\n"
+      "The keys go at once, and so do the locks of etcd's and ZooKeeper's clients, which are "
+      "keys.\n\n"
+      "  coordctl session kill 4711");
 }
 
 // The flags that lock and elect have in common.
@@ -104,10 +113,13 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
       command, "--limit", 1, [&flags](std::uint64_t limit) { flags.limit = limit; },
       "With --history: at most N holds, the latest first; default: 100")
       ->needs(others.back());
-  others.push_back(command.add_option("--break", flags.to_break,
-                                      "Force-release the " + what + "; the next waiter gets it"));
+  others.push_back(
+      command.add_option("--break", flags.to_break,
+                         "Take the " + what + " away; it passes on when its holder has stopped"));
   others.back()->type_name("NAME");
-  command.add_flag("--skip-delay", flags.skip_delay, "With --break: also end the holder's --delay")
+  command
+      .add_flag("--skip-delay", flags.skip_delay,
+                "With --break: wait neither for the holder nor for its --delay")
       ->needs(others.back());
   for (std::size_t i = 0; i < others.size(); ++i) {
     others[i]->excludes(name)->excludes(list);
@@ -154,6 +166,7 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
   add_duration(command, "--ttl", line->arguments.ttl,
                "How long the lock stays held after its holder dies; default: 10s");
   add_grace(command, line->arguments.grace);
+  add_unguarded(command, line->arguments.unguarded);
   add_hold_flags(command, line->flags, name, {}, false);
   others->needs(name)->excludes("--list");
   command.footer(
@@ -165,19 +178,19 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "code. Exit code 5 means that the lock was not acquired, or was lost.\n\n"
       "Each caller runs its command in turn. To run it once among all, see coordctl job run.\n\n"
       "A coordctl that the command runs uses the same endpoints, TLS files and user. With --user\n"
-      "it gets a token that ends with the command, never the password.\n\n"
+      "it gets a token that ends with the command, never the password. Its writes fail with exit\n"
+      "code 5 once the lock is lost, unless the lock is --shared or has several --permits.\n\n"
       "If the command exits with 0, the lock is released, and its descendants keep running.\n"
       "After another code they first get SIGTERM, and SIGKILL after --grace, except for daemons\n"
       "that were started with setsid. If the command dies of a signal, or exits after\n"
       "Ctrl-C or a signal to terminate, the daemons end too. If the lock cannot be renewed, or\n"
       "coordctl is killed, the command and all its descendants get SIGTERM, and SIGKILL before\n"
-      "anyone else can acquire the lock.\n\n"
+      "anyone else can acquire the lock. So they do after --break or `session kill`, with up to\n"
+      "5 s between the signals: the next holder waits for their end, at most for --ttl.\n\n"
       "This does not cover work that a service does for the command (docker run, ssh), programs\n"
       "that run as another user (use `sudo coordctl lock ...`, not `... -- sudo`), other process\n"
       "groups if /proc is not mounted, a watchdog process that is killed together with coordctl,\n"
-      "or --break and `session kill`: the holder notices those within about 0.1 s (at worst a\n"
-      "quarter of its --ttl), and its command then has up to 5 s between SIGTERM and SIGKILL.\n"
-      "Guarded writes are safe in all these cases: `coordctl put KEY VALUE --guard lock`.\n\n"
+      "or --skip-delay. An explicit guard is safe in all these cases: see coordctl put --help.\n\n"
       "Without a command, coordctl prints NAME<tab>token N once it holds the lock. It releases\n"
       "the lock on SIGINT or SIGTERM, or when the reader of its standard output goes away.\n\n"
       "  coordctl lock backups --wait 30s -- ./backup.sh\n"
@@ -235,6 +248,7 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
                "How long the leadership stays held after the leader dies; default: 10s");
   add_delay(command, line->arguments.delay);
   add_grace(command, line->arguments.grace);
+  add_unguarded(command, line->arguments.unguarded);
   auto* leader = command.add_option("--leader", line->leader, "Print the current leader's value");
   auto* observe = command.add_option("--observe", line->observe.name,
                                      "Print the current leader and every change of leader");
@@ -308,6 +322,7 @@ void add_group_join(CLI::App& group, Action& action) {
   add_duration(join, "--delay", arguments->delay,
                "After an expiry or a break, admit no next owner for this long; at most 1h");
   add_grace(join, arguments->grace);
+  add_unguarded(join, arguments->unguarded);
   join.add_flag("--keep-going", arguments->keep_going,
                 "Run a failed command again after growing pauses, and keep the other shards");
   CLI::Option* const id = join.add_option(
@@ -318,7 +333,7 @@ void add_group_join(CLI::App& group, Action& action) {
   join.footer(
       "The command's environment has COORD_SHARD_GROUP, COORD_SHARD_NUMBER (from 0),\n"
       "COORD_SHARD_COUNT, COORD_SHARD_TOKEN (the fencing token) and COORD_SHARD_SESSION.\n"
-      "`coordctl put KEY VALUE --guard shard` writes only while the shard is held.\n\n"
+      "A coordctl that it runs writes only while the shard is held.\n\n"
       "When a shard is wanted back or lost, its command and all descendants get SIGTERM, and\n"
       "then SIGKILL, from the same watchdog as under lock. The shard moves when they have ended.\n"
       "coordctl waits through outages, joins again after a loss, and leaves on SIGINT or SIGTERM.\n"
@@ -348,14 +363,16 @@ void add_group(CLI::App& app, Action& action) {
   take.add_option("NAME", broken->name, "The group")->required();
   add_shard_number(take, "SHARD", broken->shard, "The shard's number");
   take.add_flag("--skip-delay", broken->skip_delay,
-                "Also end the owner's --delay, or the wait for its return");
+                "Wait neither for the owner to stop or return, nor for its --delay");
   take.footer(
-      "The next owner may start before the old one notices.\n\n  coordctl group break indexers 17");
+      "The next owner waits until the old one has stopped, at most for its TTL.\n\n"
+      "  coordctl group break indexers 17");
   CLI::App& remove =
       *group.add_subcommand("remove", "End a group without workers, whose shards still wait");
   auto removed = bind_arguments<GroupRemoveArguments>(remove, action, group_remove);
   remove.add_option("NAME", removed->name, "The group")->required();
-  remove.add_flag("--skip-delay", removed->skip_delay, "Also end the --delay of expired workers");
+  remove.add_flag("--skip-delay", removed->skip_delay,
+                  "Also end the wait for former workers that may still run");
   remove.footer(
       "The next worker may then join with another number of shards.\n\n"
       "  coordctl group remove indexers");

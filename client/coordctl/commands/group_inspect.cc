@@ -44,7 +44,7 @@ JsonWriter group_json(const GroupInfo& group) {
     shard.session.is_zero() ? json.null("session") : json.number("session", shard.session);
     shard.token.is_zero() ? json.null("token") : json.number("token", shard.token);
     json.boolean("wanted", shard.wanted).integer("wanted_ms", shard.wanted_for.count());
-    json.integer("delay_ms", shard.delay.count());
+    json.integer("delay_ms", shard.delay.count()).boolean("stopping", shard.stopping);
     json.optional_text("trouble",
                        shard.trouble == ShardTrouble::kNone ? "" : to_string(shard.trouble));
     json.integer("trouble_ms", shard.trouble_time.count()).optional_bytes("reason", shard.reason);
@@ -61,6 +61,8 @@ std::string shard_text(const GroupInfo::Slot& shard) {
   if (shard.wanted) {
     text = fmt::format("  wanted back from session {} for {}", shard.session,
                        format_duration(shard.wanted_for));
+  } else if (shard.stopping) {
+    text = "  its former owner has yet to stop; waiting at most " + format_duration(shard.delay);
   } else if (shard.delay.count() != 0) {
     text = fmt::format("  delay ends in {}", format_duration(shard.delay));
   }
@@ -112,7 +114,7 @@ Status remove_group(Client& client, const GroupInfo& group, const GroupRemoveArg
   if (delay.count() != 0 && !arguments.skip_delay) {
     return make_error(
         ErrorCode::kLockBusy,
-        "an expired worker of {} may still run: its delay ends in {}, or with --skip-delay",
+        "a former worker of {} may still run: its delay ends in {}, or with --skip-delay",
         brief(group.name), format_duration(delay));
   }
   for (std::uint32_t number = 0; number < group.shards.size(); ++number) {
@@ -164,6 +166,11 @@ ExitCode group_break(Context& context, const GroupBreakArguments& arguments) {
   const Status broken =
       context.client().group_break(name, number, shard.token, {.skip_delay = skip_delay});
   if (!broken) return context.out().fail(broken.error());
+  if (!skip_delay && breaks_wait(context) == true) {
+    context.out().note(
+        "the next owner waits until the former one has stopped, at most for its TTL, and then for "
+        "its delay; --skip-delay ends that wait");
+  }
   JsonWriter json = json_object().bytes("name", name).boolean("broken", true);
   context.out().result(
       json.number("shard", number).number("token", shard.token),

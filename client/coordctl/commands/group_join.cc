@@ -157,7 +157,8 @@ class CommandWorker final {
                      .grace = arguments_.grace,
                      .remaining = remaining,
                      .notice = notice_for(session.ttl()),
-                     .has_input = false},
+                     .has_input = false,
+                     .hold = arguments_.unguarded ? "" : context_.describe_hold(shard->guard())},
                     [this, shard](const Result<ChildResult>& child) { finish(shard, child); });
   }
 

@@ -23,7 +23,8 @@ void print_job_summary(const Printer& out, const JobInfo& job) {
     undone += (undone.empty() ? "\tundone: " : ", ") + escape(run.id);
   }
   out.line(fmt::format(
-      "{}\t{}\t{} runs\t{}{}{}", escape(job.name), fmt::join(states, ","), job.run_count,
+      "{}\t{}\t{} runs{}\t{}{}{}", escape(job.name), fmt::join(states, ","), job.run_count,
+      job.older_ids == 0 ? "" : fmt::format(" and {} older ids", job.older_ids),
       job.done_ms == 0 ? "never done" : "last done " + format_time(job.done_ms),
       job.expect_every.count() == 0 ? "" : "\texpected every " + format_duration(job.expect_every),
       undone));

@@ -67,12 +67,18 @@ ExitCode print_all(Context& context, const Result<std::vector<LeaseInfo>>& lease
   return ExitCode::kOk;
 }
 
-Status check_session(Context& context, LeaseId id) {
-  const Result<LeaseInfo> lease = context.client().lease_info(id);
+ExitCode report_revoked(Context& context, LeaseId id, const Status& status) {
+  if (!status) return context.out().fail(status.error());
+  context.out().result(json_object().number("id", id).boolean("revoked", true),
+                       fmt::format("revoked {}", id));
+  return ExitCode::kOk;
+}
+
+Status check_session(const Result<LeaseInfo>& lease) {
   if (!lease) return lease.error();
   if (lease->session) return {};
   return make_error(ErrorCode::kLeaseNotFound, "{} is a lease, not a session: use coordctl lease",
-                    id);
+                    lease->id);
 }
 
 }  // namespace
@@ -86,11 +92,7 @@ ExitCode lease_grant(Context& context, milliseconds ttl) {
 }
 
 ExitCode lease_revoke(Context& context, LeaseId id) {
-  const Status status = context.client().lease_revoke(id);
-  if (!status) return context.out().fail(status.error());
-  context.out().result(json_object().number("id", id).boolean("revoked", true),
-                       fmt::format("revoked {}", id));
-  return ExitCode::kOk;
+  return report_revoked(context, id, context.client().lease_revoke(id));
 }
 
 ExitCode lease_keepalive(Context& context, const KeepaliveArguments& arguments) {
@@ -128,13 +130,36 @@ ExitCode session_list(Context& context) {
 }
 
 ExitCode session_show(Context& context, LeaseId id) {
-  const Status found = check_session(context, id);
+  const Status found = check_session(context.client().lease_info(id));
   return found ? lease_ttl(context, id) : context.out().fail(found.error());
 }
 
-ExitCode session_kill(Context& context, LeaseId id) {
-  const Status found = check_session(context, id);
-  return found ? lease_revoke(context, id) : context.out().fail(found.error());
+ExitCode session_kill(Context& context, const KillArguments& arguments) {
+  const auto& [id, skip_delay] = arguments;
+  const Result<LeaseInfo> lease = context.client().lease_info(id);
+  // The holds of a session that was killed before may still be waiting for their holder.
+  const bool ends_wait = skip_delay && !lease && lease.error().code == ErrorCode::kLeaseNotFound;
+  if (const Status found = check_session(lease); !found && !ends_wait)
+    return context.out().fail(found.error());
+  const Status killed = context.client().session_kill(id, {.skip_delay = skip_delay});
+  if (killed && !skip_delay) note_after_kill(context);
+  return report_revoked(context, id, killed);
+}
+
+std::optional<bool> breaks_wait(Context& context) {
+  constexpr std::uint32_t kBreakWaitLevel = 10;
+  const Result<MemberStatus> status = context.client().status();
+  return status ? std::optional(status->feature_level >= kBreakWaitLevel) : std::nullopt;
+}
+
+void note_after_kill(Context& context) {
+  const std::optional<bool> waits = breaks_wait(context);
+  if (!waits) return;
+  context.out().note(
+      *waits ? "each lock or shard passes on when its holder has stopped, at the latest after the "
+               "TTL, and then after its delay; --skip-delay ends that wait"
+             : "the holds were freed at once, so their holders may still run; after `coordctl "
+               "upgrade finish`, the next holders wait for them");
 }
 
 }  // namespace coord::ctl

@@ -111,6 +111,7 @@ struct Holding {
   std::vector<std::pair<std::string, std::string>> environment;
   Session session;
   milliseconds grace;
+  std::optional<Guard> guard = {};  // of the command's writes
   // Called if coordctl must exit even if the hold was lost at the same time.
   std::function<void()> on_exit = [] {};
   // The exit code 0 counts only if the command was not asked to terminate. After any other end the
@@ -169,7 +170,8 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
                 .notice = notice_for(holding.session.ttl()),
                 .warn = [&context](std::string_view text) { context.out().note(text); },
                 .max_time = holding.max_time,
-                .after_failure = holding.must_complete ? Survivors::kNone : Survivors::kDaemons});
+                .after_failure = holding.must_complete ? Survivors::kNone : Survivors::kDaemons,
+                .hold = holding.guard ? context.describe_hold(*holding.guard) : ""});
   if (!child || (child->signal != 0 && child->signal != SIGHUP)) holding.on_exit();
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {
@@ -299,6 +301,7 @@ Holding holding_of(const ElectArguments& arguments, const std::string& value,
                       {"COORD_ELECTION_SESSION", fmt::to_string(session)}},
       .session = leadership.session(),
       .grace = arguments.grace,
+      .guard = arguments.unguarded ? std::nullopt : std::optional(leadership.guard()),
   };
 }
 
@@ -374,7 +377,9 @@ ExitCode lock(Context& context, const LockArguments& arguments) {
   if (!acquired) return interrupted(context, signals, "the lock " + brief(arguments.name));
   if (!*acquired) return context.out().fail(acquired->error());
   Lock& lock = **acquired;
-  const Holding holding = holding_of(lock, mode, arguments.grace);
+  Holding holding = holding_of(lock, mode, arguments.grace);
+  if (!arguments.unguarded && !arguments.shared && arguments.permits == 1)
+    holding.guard = lock.guard();
   const ExitCode code = hold(context, signals, holding, lock.stop_token(), arguments.command);
   return after_release(context, holding, lock.release(), code);
 }
@@ -424,6 +429,7 @@ ExitCode job_run(Context& context, const JobRunArguments& arguments) {
 
   JobAttempt& attempt = *turn->value();
   Holding holding = holding_of(attempt, arguments.grace);
+  if (!arguments.options.unguarded) holding.guard = attempt.guard();
   std::string reason;
   holding.max_time = arguments.options.max_time;
   holding.on_timeout = [&] {

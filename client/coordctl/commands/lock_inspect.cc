@@ -24,6 +24,7 @@ void write_holder(JsonWriter& json, const LockHolder& holder) {
   json.number("pid", holder.pid).bytes("name", holder.name);
   json.text("mode", to_string(holder.mode)).number("take", holder.take);
   json.number("name_count", holder.name_count).integer("delay_ms", holder.delay.count());
+  json.boolean("stopping", holder.stopping);
 }
 
 void write_lock(JsonWriter& json, const LockInfo& lock) {
@@ -68,7 +69,8 @@ std::string text_of(const LockInfo& lock) {
     text += fmt::format("\n  token {}  {}", holder.token, text_of(holder, lock));
   }
   for (const LockHolder& former : lock.delayed) {
-    text += fmt::format("\n  lost by  session {}  delay ends in {}", former.session,
+    text += fmt::format("\n  lost by  session {}  {} {}", former.session,
+                        former.stopping ? "has yet to stop; waiting at most" : "delay ends in",
                         format_duration(former.delay));
   }
   for (const LockHolder& waiter : lock.waiters) text += "\n  waits  " + text_of(waiter, lock);
@@ -188,6 +190,11 @@ ExitCode lock_break(Context& context, const BreakArguments& arguments) {
   std::vector<LockHolder> holders = info->holders;
   if (arguments.skip_delay) {
     holders.insert(holders.end(), info->delayed.begin(), info->delayed.end());
+  } else if (std::ranges::any_of(info->delayed, &LockHolder::stopping) ||
+             (!holders.empty() && breaks_wait(context) == true)) {
+    context.out().note(
+        "the next holder waits until the former one has stopped, at most for its TTL, and then for "
+        "its delay; --skip-delay ends that wait");
   } else if (!info->delayed.empty() || std::ranges::any_of(holders, [](const LockHolder& holder) {
                return holder.delay.count() != 0;
              })) {

@@ -92,7 +92,7 @@ ExitCode run_txn(Context& context, const TxnArguments& arguments) {
   if (!input) return context.out().fail(input.error());
   const Result<TxnText> text = parse_txn(*input);
   if (!text) return context.out().fail(ExitCode::kUsage, "usage", text.error().message);
-  const Result<TxnResult> result = context.client().txn(text->txn, {.guard = arguments.guard});
+  const Result<TxnResult> result = context.guarded_txn(arguments.guard, text->txn);
   if (!result) return context.out().fail(result.error());
   if (context.out().json()) {
     print_json(context.out(), *result);

@@ -27,7 +27,7 @@ const char* const kTxnHelp =
     "    count PREFIX OP N             sequential PREFIX VALUE [lease ID]\n"
     "\n"
     "A put or an increment may end with ttl DURATION or keep-lease, as in their commands.\n"
-    "Without either, both remove the key's lease or TTL.\n"
+    "Without either, a put removes the key's lease or TTL, and an increment keeps it.\n"
     "OP is one of = != < <= > >=. Whitespace separates words. A word that contains whitespace\n"
     "or a double quote goes in double quotes, where \\n \\t \\r \\\\ \\\" \\xHH are escapes.\n"
     "Single quotes do not enclose a word. For a value that has them, write \"'text'\".\n"

@@ -30,7 +30,7 @@ struct ChildOptions {
   std::stop_token lost = {};  // requested when the lock is lost
   // Time from SIGTERM to SIGKILL after the lock is lost, and how long descendants may outlive a
   // command that did not exit by itself. The deadline of `remaining` cuts both short. Under
-  // run_child(), a loss leaves at most 5 s, because the next holder may already run.
+  // run_child(), a loss leaves at most 5 s, because the next holder is waiting.
   milliseconds grace{5000};
   // Returns how long the lock stays exclusive without another renewal; polled repeatedly. The
   // command gets SIGTERM `notice` before that deadline and SIGKILL at the deadline. Empty: no
@@ -44,6 +44,7 @@ struct ChildOptions {
   std::optional<milliseconds> max_time = {};
   // Applies when the command exits by itself with a code other than 0.
   Survivors after_failure = Survivors::kAll;
+  std::string hold = {};  // the description for a HoldFile; empty: none
 };
 
 // ChildOptions::notice for a session: long enough for most commands to clean up, short enough to

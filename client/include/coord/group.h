@@ -45,6 +45,7 @@ struct JoinOptions {
   std::string worker_id = {};
   // How long its shards wait for the next worker with its id; at most 1 h.
   milliseconds return_within{0};
+  bool unguarded = false;  // as in LockOptions
 };
 
 // One grant of a shard. Destroying it declares that its work has ended. The shard is released when
@@ -139,6 +140,7 @@ struct GroupInfo {
     std::string reason = {};       // from its worker
     std::string worker_id = {};    // of the share that it belongs to
     LeaseId lent_by = {};          // the worker at which it kept failing; zero: none
+    bool stopping = false;         // it was broken, and its former owner has not let go yet
   };
 
   std::string name = {};

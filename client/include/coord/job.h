@@ -35,6 +35,7 @@ struct JobOptions {
   // After this time the attempt's stop token is triggered, but the lock stays held until finish().
   // That then records the attempt as failed, with kDeadlineExceeded. Unset: no limit.
   std::optional<milliseconds> max_time = {};
+  bool unguarded = false;  // as in LockOptions
 };
 
 // One attempt at a run, which holds the lock with the job's name. If it is released or destroyed

@@ -3,13 +3,20 @@
 //
 //   auto lock = client.lock("reports");
 //   if (!lock) return lock.error();
-//   client.put("report/latest", text, {.guard = lock->guard()});
+//   client.put("report/latest", text);  // fails if the lock was lost
 //
 // A lock can be lost at any time. If its session expires, held() and stop_token() report the loss
 // before another client can acquire the lock: see Session::alive(). If an operator breaks the lock
-// or revokes the session, the next holder starts immediately, possibly before this one is notified.
-// A virtual machine paused by its host also notices late. In all these cases the servers reject a
-// late write that carries guard().
+// or kills the session, the next holder waits until this handle is released or destroyed, but at
+// most for the TTL. A process that is paused notices a loss late, so its writes need a guard.
+//
+// Implied guards. A blocking call for an exclusive hold guards the writes to keys that the calling
+// thread makes through the same client: after a loss they fail with kStaleToken. That ends when any
+// thread releases or destroys the hold, or when this thread closes its session or acquires the name
+// again. The release waits for those writes. lead(), join() and run_once() guard the thread of
+// their work while it runs. A write carries the guard of the latest hold, and fails unsent if an
+// earlier one is known to be lost. An explicit guard wins. Other threads need one, and so does a
+// hold from an async_ call, because coroutines share threads.
 #pragma once
 
 #include <cstdint>
@@ -51,6 +58,8 @@ struct LockOptions {
   // It protects resources that cannot check a fencing token.
   milliseconds delay{0};
   WaitCallback on_wait = {};
+  // The hold implies no guard.
+  bool unguarded = false;
 };
 
 // The fields mean the same as in LockOptions.
@@ -61,6 +70,7 @@ struct CampaignOptions {
   std::stop_token stop = {};
   milliseconds delay{0};
   WaitCallback on_wait = {};
+  bool unguarded = false;
 };
 
 struct LeadOptions {
@@ -74,6 +84,7 @@ struct LeadOptions {
   // With this, a failure of the work does not end lead(): it resigns, calls this, and campaigns
   // again after growing pauses. An exception arrives as kInternal. If this throws, lead() does.
   std::function<void(const Error&)> on_error = {};
+  bool unguarded = false;  // as in LockOptions
 };
 
 class [[nodiscard]] Lock {
@@ -89,16 +100,17 @@ class [[nodiscard]] Lock {
   const std::string& name() const;
   // The fencing token: greater than that of every earlier holder.
   LockToken token() const;
-  // Attach this to writes that must not apply after the lock is lost. If this object holds nothing
-  // (empty, moved from, released, lost), the guard rejects every write.
+  // For the writes of other threads and processes. If this object holds nothing (empty, moved from,
+  // released, lost), the guard rejects every write.
   Guard guard() const;
   Session session() const;
 
   bool held() const;
   std::stop_token stop_token() const;
 
-  // Releases the lock. Fails with kLockNotHeld or the error of Session::status() if it was no
-  // longer held. After a timeout, the client keeps trying in the background.
+  // Releases the lock, and declares that its work has ended. Fails with kLockNotHeld or the error
+  // of Session::status() if it was no longer held. After a timeout, the client keeps trying in the
+  // background.
   Status release();
   template <class Token>
   auto async_release(Token&& token);

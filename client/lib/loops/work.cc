@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "client/lib/handles.h"
+#include "client/lib/implied_guards.h"
 #include "client/lib/loops/failures.h"
 #include "coord/client.h"
 
@@ -102,6 +103,8 @@ Result<bool> lead_once(Leadership leadership, const std::function<Status(Leaders
   Status status;
   try {
     const auto run = [&] {
+      const GuardedWork guarded(*state->engine, state->live,
+                                options.unguarded ? Guard::unguarded() : leadership.guard());
       return options.on_error ? catching(work, leadership) : work(leadership);
     };
     WorkRetries retries{.on_retry = options.on_retry, .has_handler = options.on_error != nullptr};
@@ -128,6 +131,7 @@ class ShardThreads final {
     const std::stop_callback forward(op.options.stop, [this] { leave_.request_stop(); });
     op.options.stop = leave_.get_token();
     on_error_ = op.options.on_error;
+    unguarded_ = op.options.unguarded;
     op.options.on_joined = on_this_thread(op.options.on_joined, joined_);
     op.options.on_retry = on_retry_ = on_this_thread(op.options.on_retry, retried_);
     if (work_) {
@@ -190,7 +194,11 @@ class ShardThreads final {
   void work_on(Shard shard) {
     const std::shared_ptr<ShardState> state = Access::state(shard);
     try {
-      const auto run = [&] { return on_error_ ? catching(work_, shard) : work_(shard); };
+      const auto run = [&] {
+        const GuardedWork guarded(*state->engine, state->live,
+                                  unguarded_ ? Guard::unguarded() : shard.guard());
+        return on_error_ ? catching(work_, shard) : work_(shard);
+      };
       WorkRetries retries{.on_retry = on_retry_, .has_handler = on_error_ != nullptr};
       while (true) {
         const Status status = run_work(state->engine, *state->live, shard.guard(), run, retries);
@@ -228,6 +236,7 @@ class ShardThreads final {
   const std::function<Status(Shard&)> work_;
   std::function<void(const Shard&, const Error&)> on_error_;
   ErrorCallback on_retry_;
+  bool unguarded_ = false;
   std::stop_source leave_;
   Threads threads_;  // the caller's thread only
 

@@ -69,6 +69,7 @@ class SessionWorker final {
     Instant blocks_since = Instant::max();  // its work has kept a later grant from starting
     LockToken blocked = {};                 // that grant
     LockToken released = {};                // the same, once it is released
+    bool has_let_go = false;                // the release of `hold` is queued or sent
   };
 
   Instant now() const { return core_.environment().clock(); }
@@ -76,7 +77,9 @@ class SessionWorker final {
     return op_.options.stop.stop_requested() || !failure_.ok() || is_hung_;
   }
   bool is_over() const {
-    const auto works = [](const auto& each) { return each.second.hold->in_use.load(); };
+    const auto works = [this](const auto& each) {
+      return each.second.hold->in_use.load() || each.second.hold->awaits_writes(now());
+    };
     return core_.sessions().closed() ||
            ((is_leaving() || session_->ended.load()) && std::ranges::none_of(holds_, works));
   }
@@ -91,7 +94,7 @@ class SessionWorker final {
       const bool ours =
           assigned != assignment_.shards.end() && assigned->second.token == hold.token;
       if (!ours) hold.lose();
-      if (!ours && !hold.in_use.load()) {
+      if (!ours && release_if_stopped(each->first, each->second)) {
         each = holds_.erase(each);
         continue;
       }
@@ -115,12 +118,24 @@ class SessionWorker final {
       if (must_stop && hold.token != assigned.token && grant.released != assigned.token) {
         releases_.emplace_back(number, grant.released = assigned.token);
       }
-      if (hold.stop.stop_requested() && !hold.in_use.load() && !hold.gone.exchange(true)) {
-        releases_.emplace_back(number, hold.token);
-      }
+      release_if_stopped(number, grant);
     }
     has_writes_.notify();
     has_marks_.notify();
+  }
+
+  // Returns true if the grant was told to stop, and its work has ended. The release also lets go
+  // of a broken grant.
+  bool release_if_stopped(std::uint32_t number, Grant& grant) {
+    LiveLock& hold = *grant.hold;
+    if (!hold.stop.stop_requested() || hold.in_use.load()) return false;
+    if (hold.awaits_writes(now())) {
+      next_check_ = std::min(next_check_, now() + kGuardedWritesPoll);
+      return false;
+    }
+    hold.gone.store(true);
+    if (!std::exchange(grant.has_let_go, true)) releases_.emplace_back(number, hold.token);
+    return true;
   }
 
   // Adds the mark that the shard should have. `token` is that of its latest grant.
@@ -239,9 +254,12 @@ class SessionWorker final {
     wakeup_.notify();
   }
 
+  // After a loss by the clock, a release could skip the delay. After a kill, it lets go of a shard.
+  bool may_release() const { return !session_->ended.load() || whole_->must_let_go.load(); }
+
   // Leaves first, if it should: otherwise a released shard could come back.
   rpc::Task<void> send_releases() {
-    while (!session_->ended.load()) {
+    while (may_release()) {
       if (is_leaving() && assignment_.joined && !std::exchange(left_, true)) {
         auto leaving = write_until_answered(GroupWrite::Leave());
         co_await std::move(leaving);
@@ -255,10 +273,11 @@ class SessionWorker final {
   }
 
   rpc::Task<void> write_until_answered(GroupWrite::What what) {
-    while (!session_->ended.load()) {
+    while (may_release()) {
       auto writing = write(what);
       const Status written = co_await kj::mv(writing);
       if (written.ok() || is_definitive(written.error().code)) co_return;
+      if (session_->ended.load() && !is_outage(written.error().code)) co_return;
       if (!is_retried(written.error())) co_return fail(written);
       report_retry(op_.options.on_retry, written.error());
       co_await pause();

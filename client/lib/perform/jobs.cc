@@ -5,6 +5,7 @@
 #include <iterator>
 
 #include "client/lib/handles.h"
+#include "client/lib/implied_guards.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/routing/convert.h"
 #include "coord/client.h"
@@ -25,6 +26,7 @@ Result<bool> Client::run_once(std::string job, const std::function<Status(const 
                               JobOptions options) {
   const std::stop_token stop = options.stop;
   const std::optional<milliseconds> max_time = options.max_time;
+  const bool unguarded = options.unguarded;
   const Error cancelled =
       make_error(ErrorCode::kCancelled, "the call of the job {} was cancelled", printable(job));
   if (stop.stop_requested()) return cancelled;
@@ -32,12 +34,15 @@ Result<bool> Client::run_once(std::string job, const std::function<Status(const 
   if (!called.ok()) return called.error();
   if (!called->has_value()) return false;
   JobAttempt& attempt = **called;
-  internal::LiveLock& hold = *internal::Access::state(attempt)->live;
+  const std::shared_ptr<internal::HoldState>& state = internal::Access::state(attempt);
+  internal::LiveLock& hold = *state->live;
   const std::stop_callback forward(stop, [&hold] { hold.stop.request_stop(); });
   if (!attempt.held())
     return make_error(ErrorCode::kLockNotHeld, "the attempt was lost before its start");
   Status outcome;
   try {
+    const internal::GuardedWork guarded(*state->engine, state->live,
+                                        unguarded ? Guard::unguarded() : attempt.guard());
     if (!stop.stop_requested()) outcome = work(attempt);
   } catch (const std::exception& exception) {
     (void)attempt.finish(make_error(ErrorCode::kInternal, "{}", exception.what()));
@@ -125,6 +130,7 @@ kj::Promise<Status> send_finish(Attempt attempt, const op::FinishAttempt& op) {
 // the TTL, so the report can still prevent a second attempt when the session seems long lost.
 rpc::Task<Status> perform(Core& core, op::FinishAttempt& op, NoValue&) {
   const std::shared_ptr<LiveLock> hold = op.hold->live;
+  co_await core.locks().await_writes(*hold);
   const Instant began = core.environment().clock();
   if (!hold->held(began)) {
     (void)co_await core.locks().release(hold, core.options().timeout);

@@ -4,9 +4,11 @@
 #include <kj/debug.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "client/lib/routing/convert.h"
 #include "schema/limits.h"
+#include "schema/rpc/net/text_network.h"
 #include "schema/rpc/tls/tls.h"
 
 namespace coord::internal {
@@ -37,6 +39,21 @@ void encode_credentials(schema::Credentials::Builder target, const Connection::C
     target.setLimited(from.limited_token);
   }
 }
+
+// Resolves every name to one address. Beneath TLS, the certificate is still checked for the name.
+class PinnedNetwork final : public rpc::TextNetwork {
+ public:
+  PinnedNetwork(kj::Network& network, std::string address)
+      : network_(network), address_(std::move(address)) {}
+
+  kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr, kj::uint) override {
+    return network_.parseAddress(address_.c_str());
+  }
+
+ private:
+  kj::Network& network_;
+  const std::string address_;
+};
 
 }  // namespace
 
@@ -90,6 +107,7 @@ capnp::Request<schema::Coord::LoginParams, schema::Coord::LoginResults> Connecti
 rpc::Task<Status> Connection::greet(Environment& environment, const std::string& client_name) {
   auto login = login_request(environment, client_name).send();
   auto answer = co_await kj::Promise<capnp::Response<schema::Coord::LoginResults>>(kj::mv(login));
+  login_info_.header = to_header(answer.getHeader());
   co_return answer.hasFailure() ? Status(to_error(answer.getFailure())) : Status();
 }
 
@@ -161,7 +179,8 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,
         .ca = tls_.ca_file, .certificate = tls_.cert_file, .key = tls_.key_file};
     auto context = rpc::TlsContext::load(files);
     if (!context.ok()) co_return context.error();
-    tls_network_ = rpc::tls_network(environment_.network, std::move(context).value());
+    tls_context_ = std::move(context).value();
+    tls_network_ = rpc::tls_network(environment_.network, tls_context_);
   }
   pending_step = fmt::format("{} cannot be reached: its name is still being looked up", address);
   auto lookup = look_up(address);
@@ -176,9 +195,21 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,
   co_return std::make_shared<Connection>(address, kj::mv(stream), environment_.timer);
 }
 
+rpc::Task<std::shared_ptr<Connection>> Dialer::dial_at(std::string address, std::string numeric) {
+  kj::Own<kj::Network> pinned = kj::heap<PinnedNetwork>(environment_.network, std::move(numeric));
+  kj::Own<kj::Network> secured;
+  if (tls_.enabled()) secured = rpc::tls_network(*pinned, tls_context_);
+  auto target = co_await (tls_.enabled() ? secured : pinned)->parseAddress(address.c_str());
+  auto stream = co_await target->connect();
+  co_return std::make_shared<Connection>(address, kj::mv(stream), environment_.timer);
+}
+
 kj::Promise<Dialer::Resolved> Dialer::look_up(const std::string& address) {
   kj::Network& network = tls_.enabled() ? *tls_network_ : environment_.network;
   auto remember = [this, address](kj::Own<kj::NetworkAddress> found) {
+    const std::string list = found->toString().cStr();
+    on_lookup_(address,
+               list | std::views::split(',') | std::ranges::to<std::vector<std::string>>());
     if (resolved_.size() >= kResolvedMax) resolved_.clear();
     return resolved_[address] = std::make_shared<kj::Own<kj::NetworkAddress>>(kj::mv(found));
   };

@@ -9,6 +9,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -23,6 +24,10 @@
 #include "schema/coord.capnp.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
+
+namespace coord::rpc {
+class TlsContext;
+}
 
 namespace coord::internal {
 
@@ -67,7 +72,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void require_open() const;
   // Resolves when the member has responded at all.
   kj::Promise<void> ping();
-  // Sends an anonymous login, only for the member's answer. Throws if the connection fails.
+  // Sends an anonymous login, only for the member's answer and LoginInfo::header. Throws if the
+  // connection fails.
   rpc::Task<Status> greet(Environment& environment, const std::string& client_name);
   // May be repeated. The credentials are read before it returns. Throws if the connection fails.
   rpc::Task<LoginReply> log_in(Environment& environment, const std::string& client_name,
@@ -139,13 +145,18 @@ class Connection final : public std::enable_shared_from_this<Connection> {
 // the result of the last one.
 class Dialer final : private kj::TaskSet::ErrorHandler {
  public:
-  Dialer(Environment& environment, TlsOptions tls)
-      : environment_(environment), tls_(std::move(tls)) {}
+  // Gets the numeric addresses that each successful lookup has found.
+  using OnLookup = std::function<void(const std::string& address, std::vector<std::string> found)>;
+
+  Dialer(Environment& environment, TlsOptions tls, OnLookup on_lookup)
+      : environment_(environment), tls_(std::move(tls)), on_lookup_(std::move(on_lookup)) {}
 
   // Fails with kTls if the TLS files cannot be used, and throws if the address cannot be reached.
   // `pending_step` always describes the pending step, as the message for a caller that times out.
   rpc::Task<Result<std::shared_ptr<Connection>>> dial(std::string address,
                                                       std::string& pending_step);
+  // Connects to one of the numeric addresses that OnLookup got. Throws if that fails.
+  rpc::Task<std::shared_ptr<Connection>> dial_at(std::string address, std::string numeric);
   // Resolves the address now, in case DNS is down when it is needed. Only after a dial() succeeded.
   void prefetch(const std::string& address) { (void)look_up(address); }
 
@@ -158,8 +169,10 @@ class Dialer final : private kj::TaskSet::ErrorHandler {
 
   Environment& environment_;
   const TlsOptions tls_;
-  kj::Own<kj::Network> tls_network_;          // null until the files have been loaded
-  std::map<std::string, Resolved> resolved_;  // the last successful lookups
+  const OnLookup on_lookup_;
+  std::shared_ptr<rpc::TlsContext> tls_context_;  // null until the files have been loaded
+  kj::Own<kj::Network> tls_network_;              // likewise
+  std::map<std::string, Resolved> resolved_;      // the last successful lookups
   kj::TaskSet lookups_{*this};
 };
 

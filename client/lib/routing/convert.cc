@@ -58,7 +58,8 @@ LockHolder to_holder(schema::LockHolder::Reader holder) {
           .take = holder.getTake(),
           .mode = to_mode(holder.getMode()),
           .name_count = holder.getNames(),
-          .delay = milliseconds(holder.getDelayMs())};
+          .delay = milliseconds(holder.getDelayMs()),
+          .stopping = holder.getStopping()};
 }
 
 MemberRole to_role(schema::Role role) {
@@ -113,7 +114,8 @@ GroupInfo to_group_info(schema::GroupInfo::Reader info) {
                            .trouble_time = milliseconds(shard.getTroubleMs()),
                            .reason = to_string(shard.getReason()),
                            .worker_id = to_string(shard.getWorkerId()),
-                           .lent_by = LeaseId(shard.getLentBy())};
+                           .lent_by = LeaseId(shard.getLentBy()),
+                           .stopping = shard.getStopping()};
   };
   return {.name = to_string(info.getName()),
           .shard_count = info.getShardCount(),
@@ -195,6 +197,7 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   result.compact_revision = Revision(status.getCompactRevision());
   result.version = to_string(status.getVersion());
   result.feature_level = status.getLevel();
+  result.feature_level_known = status.getLevelKnown();
   result.oldest_version = to_string(status.getOldestVersion());
   result.uptime = milliseconds(status.getUptimeMs());
   result.log_bytes = status.getLogBytes();

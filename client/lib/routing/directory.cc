@@ -34,7 +34,7 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
                      std::function<void()> changed)
     : environment_(environment),
       logins_(logins),
-      dialer_(environment, options.tls),
+      dialer_(environment, options.tls, std::bind_front(&Directory::check_name, this)),
       changed_(std::move(changed)),
       stay_(options.stay),
       tasks_(*this) {

@@ -22,6 +22,7 @@
 
 #include <array>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -134,6 +135,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Of three voters, a majority is then still connected after one failure: see reach_majority().
   static constexpr std::size_t kMembersWanted = 3;
 
+  // One round of asking each address of a name for its cluster.
+  struct NameCheck {
+    std::size_t pending = 0;
+    int answered_minus_silent = 0;  // of the addresses that have accepted the connection
+    std::map<ClusterId, std::string> clusters = {};  // with an address of each
+  };
+
   struct Endpoint {
     std::string address;
     MemberId member;        // the one that is expected at this address
@@ -158,6 +166,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool belongs = false;
     // The last attempt reached a member of another cluster.
     bool foreign = false;
+    // The latest check of a name with several addresses.
+    std::shared_ptr<NameCheck> name_check = std::make_shared<NameCheck>();
+    std::string split;  // the message if they belong to different clusters
     // The address is malformed or is not a client port.
     bool unusable = false;
     // Counts the successful attempts, so that one that a redial has overtaken can be ignored.
@@ -232,6 +243,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void forget_cluster();
   bool cluster_check_passed();
   bool majority_in_cluster() const;
+  void check_name(const std::string& name, const std::vector<std::string>& addresses);
+  rpc::Task<void> check_address(Endpoint& endpoint, std::string address);
   void check_endpoints();
   bool connect_unchecked();
   void update_refusal();

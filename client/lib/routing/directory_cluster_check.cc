@@ -8,6 +8,9 @@
 // two clients with the same list, those clients never use different clusters. If fewer respond,
 // each client uses the cluster that it can reach, keeps trying the other endpoints, and fails as
 // soon as one responds for another cluster.
+//
+// A connection to a name reaches only one of its addresses, so each of them is asked too. The name
+// still counts as one endpoint. Addresses that are silent or have joined no cluster are ignored.
 #include <algorithm>
 
 #include "client/lib/routing/directory.h"
@@ -104,7 +107,15 @@ bool Directory::cluster_check_passed() {
     return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
            !(has_leader && has_address(members_, endpoint->address));
   });
-  if (silent && waited < (majority_in_cluster() ? kWaitWithMajority : kWaitWithoutMajority))
+  // An address that does not even connect, such as a dead one for IPv6, gets only the short wait.
+  bool asking = false;
+  bool agreed = majority_in_cluster();
+  for (const auto& endpoint : endpoints_) {
+    const NameCheck& check = *endpoint->name_check;
+    asking |= check.pending > 0;
+    agreed &= check.pending == 0 || check.answered_minus_silent > 0;
+  }
+  if ((silent || asking) && waited < (agreed ? kWaitWithMajority : kWaitWithoutMajority))
     return false;
   return check_passed_ = true;
 }
@@ -114,9 +125,48 @@ bool Directory::majority_in_cluster() const {
   std::size_t ours = 0;
   for (const auto& endpoint : endpoints_) {
     given += endpoint->configured;
-    ours += endpoint->configured && endpoint->belongs;
+    ours += endpoint->configured && endpoint->belongs && endpoint->split.empty();
   }
   return 2 * ours > given;
+}
+
+// Follows each lookup, until the name is known to belong to our cluster alone.
+void Directory::check_name(const std::string& name, const std::vector<std::string>& addresses) {
+  Endpoint* const endpoint = find(name);
+  if (closed_ || endpoint == nullptr || !endpoint->configured) return;
+  if (endpoint->split.empty() && (endpoint->belongs || addresses.size() < 2)) return;
+  endpoint->name_check = std::make_shared<NameCheck>(NameCheck{.pending = addresses.size()});
+  for (const std::string& address : addresses) tasks_.add(check_address(*endpoint, address));
+}
+
+rpc::Task<void> Directory::check_address(Endpoint& endpoint, std::string address) {
+  const std::shared_ptr<NameCheck> check = endpoint.name_check;
+  const kj::TimePoint until = environment_.timer.now() + to_kj(kConnectTimeout);
+  try {
+    auto dialling = dialer_.dial_at(endpoint.address, address).promise();
+    const auto connection = co_await environment_.timer.timeoutAt(until, kj::mv(dialling));
+    --check->answered_minus_silent;
+    // No password or token goes to an address that may be another cluster's.
+    auto greeting = connection->greet(environment_, logins_.client_name()).promise();
+    (void)co_await environment_.timer.timeoutAt(until, kj::mv(greeting));
+    check->answered_minus_silent += 2;
+    const ClusterId cluster = connection->login_info().header.cluster;
+    if (!cluster.is_zero()) check->clusters.emplace(cluster, address);
+  } catch (const kj::Exception&) {
+    // Silent.
+  }
+  --check->pending;
+  const bool was_split = !endpoint.split.empty();
+  if (check->clusters.size() > 1) {
+    endpoint.split = fmt::format(
+        "{} has the addresses {} and {}, which belong to different clusters: was "
+        "--initial-cluster forgotten?",
+        endpoint.address, check->clusters.begin()->second, check->clusters.rbegin()->second);
+  } else if (check->pending == 0 && check->clusters.contains(cluster_)) {
+    endpoint.split.clear();
+  }
+  if (was_split || !endpoint.split.empty()) update_refusal();
+  wake();
 }
 
 // Connects to each configured endpoint not yet seen in our cluster. Returns false if there is none.
@@ -183,6 +233,8 @@ void Directory::update_refusal() {
   // no client with the same endpoints can be using another cluster.
   if (check_passed_ && majority_in_cluster()) return;
   for (const auto& endpoint : endpoints_) {
+    if (!endpoint->split.empty())
+      refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->split);
     // A member that restarted alone on an empty disk is an isolated fault: carry on without it.
     const bool lost_member = endpoint->belongs || has_address(members_, endpoint->address);
     if (!endpoint->foreign || !endpoint->configured || lost_member) continue;

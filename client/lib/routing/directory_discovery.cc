@@ -126,6 +126,7 @@ void Directory::refresh_periodically() {
       const auto& connection = endpoint->connection;
       if (connection != nullptr && (connection->draining || (stay_ && connection == preferred())))
         tasks_.add(query_members(connection, nullptr));
+      if (!endpoint->split.empty()) dialer_.prefetch(endpoint->address);  // see check_name()
     }
     refresh_periodically();
   });

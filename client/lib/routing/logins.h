@@ -36,6 +36,7 @@ class Logins final {
 
   // Set if the credentials are incomplete.
   const std::optional<Error>& options_error() const { return options_error_; }
+  const std::string& client_name() const { return client_name_; }
 
   // Logs a connection in, for the first time or again. Throws if the connection fails.
   rpc::Task<Status> log_in(Connection& connection);

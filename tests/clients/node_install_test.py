@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -21,7 +22,9 @@ FROM_TARBALL, FROM_CLONE = (block.text for block in PAGE.blocks if block.heading
 JAVASCRIPT = [block for block in PAGE.blocks if block.language == "js"]
 [SERVICE_TEST] = (block.text for block in JAVASCRIPT if block.heading == "Test your service")
 [REGISTRATION] = (block.text for block in JAVASCRIPT if block.heading == "Register a value that changes")
-EXAMPLES = [block.text for block in JAVASCRIPT if block.text not in (SERVICE_TEST, REGISTRATION)]  # one program
+[BATCHES] = (block.text for block in JAVASCRIPT if block.heading == "Compute in batches")
+# These are one program.
+EXAMPLES = [block.text for block in JAVASCRIPT if block.text not in (SERVICE_TEST, REGISTRATION, BATCHES)]
 PRINTED = ("42 pages\nleading\nnobody leads\nbilling 2027-01\ntrue\n"
            "left the group\n[ '10.0.0.8:443' ]\nnobody owns customer-17\n"
            "true\nput billing/config/mode green\ngreen true\nbusy\nundefined\n")
@@ -97,6 +100,32 @@ class Installed(unittest.TestCase):
         eventually("it has a new lease", lambda: key().get("lease", lease) not in (lease, 0))
         program.kill()
         eventually("the key is gone", lambda: not key())
+
+    def test_batches_of_1024_shards_keep_their_session_and_hand_over_without_waiting_for_their_turns(self):
+        self.shell(FROM_TARBALL)
+        (self.project / "batches.mjs").write_text(BATCHES)
+        (self.project / "index.mjs").write_text("""export const computeBatch = () =>
+            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);""")
+        self.start_member()
+
+        def start_worker():
+            program = subprocess.Popen(["node", "batches.mjs"], cwd=self.project, env=self.environment)
+            self.addCleanup(self.enterContext(program).kill)
+
+        def read(prefix):
+            return self.shell(f"{BIN}/coordctl -o json get {prefix} --prefix").splitlines()
+
+        def grants():
+            return set(read("_coord/group/billing/indexers/@owner/"))
+
+        start_worker()
+        eventually("the first batch is saved", lambda: read("billing/index/"))
+        first = eventually("all shards are granted", lambda: len(found := grants()) == 1024 and found)
+        time.sleep(25)  # two and a half TTLs, in which a round of 205 s has only begun
+        self.assertEqual(grants(), first)
+        self.assertGreater(len(read("billing/index/")), 40)
+        start_worker()
+        eventually("half of the shards have moved", lambda: len(grants() - first) == 512)
 
     def test_from_a_clone(self):
         clone = Path(self.environment["CHECKOUT"])

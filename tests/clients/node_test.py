@@ -36,6 +36,14 @@ class NodeClient(PackageTest):
         self.start(Cluster(1, STEADY))
         self.node("holds.js")
 
+    def test_implied_guards(self):
+        self.start(Cluster(1, STEADY))
+        self.node("guards.js")
+
+    def test_letting_go_after_a_break(self):
+        self.start(Cluster(1, STEADY))
+        self.node("breaks.js")
+
     def test_nested_holds(self):
         self.start(Cluster(1, STEADY))
         self.node("nesting.js")

@@ -1,7 +1,7 @@
 // Checks for mistakes that the types allow or that plain JavaScript makes, and that a member could not notice.
 
 import { invalid } from "./errors";
-import type { WriteOptions } from "./types";
+import { UNGUARDED, type WriteOptions } from "./types";
 import type { Fields } from "./wire";
 
 export function callable<T>(work: T): T {
@@ -19,10 +19,15 @@ export function writeOptions<T extends WriteOptions>([options = {} as T, ...surp
 
 /** An option `guard` that is undefined comes from an unset variable, and must not make the write unguarded. */
 export function guardOf(options: WriteOptions): string | undefined {
-  if (!("guard" in options)) return undefined;
+  if (!("guard" in options) || options.guard === UNGUARDED) return undefined;
   const guard = typeof options.guard === "string" ? options.guard : options.guard?.guard;
-  if (!guard) throw invalid("the guard must be the work's argument, or its field guard");
+  if (!guard) throw invalid("the guard must be the work's argument, its field guard, or UNGUARDED");
   return guard;
+}
+
+/** Takes the options of a hold, whose only guard is UNGUARDED. The result's `guard` is never sent. */
+export function withoutOptOut<T extends { guard?: unknown }>(options: T): T {
+  return options.guard === UNGUARDED ? { ...options, guard: undefined } : refuseGuard(options);
 }
 
 export function refuseGuard<T extends object>(fields: T): T {

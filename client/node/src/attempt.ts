@@ -52,7 +52,8 @@ export class Attempt<T> {
     const { transport, address, request } = this, pool = transport.poolOf(address);
     if (!transport.settings.tls && (token || request.path === "login")) await this.#requireMember();
     const lines = this.#linesOf(token, wait), sent = request.lane ? now() : 0;
-    const forRenewal = request.lane === "renewal", connection = this.#connection = pool.take(forRenewal);
+    const forRenewal = request.lane === "renewal";
+    const connection = this.#connection = request.ip ? pool.dial(request.ip) : pool.take(forRenewal);
     let isStreaming = false;
     try {
       await connection.established();
@@ -71,7 +72,8 @@ export class Attempt<T> {
     } finally {
       if (!isStreaming) {
         this.#connection = undefined;
-        pool.put(connection, forRenewal);
+        if (request.ip) connection.close();
+        else pool.put(connection, forRenewal);
       }
     }
   }

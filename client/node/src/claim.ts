@@ -1,6 +1,6 @@
 // The wait for a lock, a leadership or a job's attempt, through outages and the loss of sessions.
 
-import { refuseGuard } from "./arguments";
+import { withoutOptOut } from "./arguments";
 import { asCoordError, CoordError, hasCode, ignore, SESSION_ENDED, TRANSIENT, withOutcome } from "./errors";
 import type { Grant, Session, Sessions } from "./sessions";
 import { milliseconds, TTL_MS_MIN } from "./settings";
@@ -22,6 +22,8 @@ export class Claim {
   readonly wait: number;
   readonly delay: number;
   readonly signal?: AbortSignal;
+  /** Whether the hold guards the writes of its work by default. */
+  readonly impliesGuard: boolean;
   readonly #ttl: number;
   readonly #terms: Fields;
   readonly #began = performance.now();
@@ -37,7 +39,8 @@ export class Claim {
     this.wait = milliseconds("wait", wait);
     this.delay = milliseconds("delay", delay);
     this.#ttl = milliseconds("ttl", ttl ?? settings.ttl, TTL_MS_MIN);
-    this.#terms = { ...refuseGuard(terms), name, delay: this.delay || undefined };
+    this.#terms = { ...withoutOptOut(terms), name, delay: this.delay || undefined };
+    this.impliesGuard = !terms.guard && terms.mode !== "shared" && Number(terms.permits ?? 1) === 1;
     // Even the shortest wait leaves time to connect and to take a free lock.
     const ms = this.wait === 0 ? settings.timeout : Math.max(this.wait, PATIENCE_MS) + GRACE_MS;
     this.#limit = within(ms, signal, sessions.closing);

@@ -20,6 +20,7 @@ import type {
   LeaseOptions, Listing, ListOptions, Lock, LockOptions, Range, ReadOptions, Run, RunResult, Shard, Txn, TxnResult,
   Update, View, WaitOptions, WatchOptions, WriteOptions,
 } from "./types";
+import { UNGUARDED } from "./types";
 import { Copy, CopyView } from "./view";
 import { watch } from "./watch";
 import {
@@ -54,6 +55,7 @@ export class Client {
   /**
    * Waits for the lock, runs the work, releases the lock when the work has settled, and returns the work's result.
    * A loss aborts the work's signal, and the call then rejects with `LockLostError`. The lock is not reentrant.
+   * An exclusive lock guards the writes that the work starts, and its release waits for them.
    */
   async lock<T>(name: string, work: (lock: Lock) => T | PromiseLike<T>, options: LockOptions = {}): Promise<T> {
     return this.#holds.hold(new Claim(this.#sessions, "lock", name, { ...options }), callable(work));
@@ -203,7 +205,9 @@ export class Client {
   async txn(txn: Txn, ...rest: [options?: WriteOptions]): Promise<TxnResult> {
     checkTxn(txn);
     const { if: compares, ...branches } = txn, body = encodeJson({ compares, ...branches });
-    const done = await this.#write<WireTxn>({ method: "POST", path: "txn", body }, writeOptions(rest));
+    const onlyReads = [txn.then, txn.else].flat().every((operation) => !operation || operation.op === "get");
+    const options: WriteOptions = onlyReads ? { guard: UNGUARDED, ...writeOptions(rest) } : writeOptions(rest);
+    const done = await this.#write<WireTxn>({ method: "POST", path: "txn", body }, options);
     return {
       succeeded: done.succeeded, revision: BigInt(done.revision), failed: done.failed_compare,
       found: done.found ? itemOf(done.found) : undefined,
@@ -234,8 +238,13 @@ export class Client {
     return (await this.#cluster.call<T>(request, this.#limit(signal))).body;
   }
 
-  async #write<T>(request: Request, options: WriteOptions): Promise<T> {
-    const { signal, ...fields } = options, guard = guardOf(options), query = { ...request.query, ...fields, guard };
+  #write<T>(request: Request, options: WriteOptions): Promise<T> {
+    const send = (guard?: string) => this.#writeGuarded<T>(request, options, guard);
+    return "guard" in options ? send(guardOf(options)) : this.#holds.withImpliedGuard(send);
+  }
+
+  async #writeGuarded<T>(request: Request, { signal, ...fields }: WriteOptions, guard?: string): Promise<T> {
+    const query = { ...request.query, ...fields, guard };
     try {
       return await this.#sessions.write<T>({ ...request, query }, this.#limit(signal));
     } catch (error) {

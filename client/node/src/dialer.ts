@@ -22,14 +22,25 @@ export class Dialer {
     this.#loadTls();
   }
 
-  dial({ host, port }: Address): net.Socket {
+  /** The IP addresses of the last good lookup, if there was one. */
+  known({ host }: Address): string[] | undefined {
+    return net.isIP(host) ? [host] : this.#resolved.get(host)?.map(({ address }) => address);
+  }
+
+  /** Returns none if the lookup fails. A dial then reports the cause. */
+  async ipsOf(address: Address): Promise<string[]> {
+    if (!this.known(address)) await this.#resolve(address.host).catch(ignore);
+    return this.known(address) ?? [];
+  }
+
+  dial({ host, port }: Address, ip?: string): net.Socket {
     // A failover must find the other names resolved.
     for (const { host: other } of this.settings.addresses) {
       if (!net.isIP(other) && (other === host || !this.#resolved.has(other))) this.#resolve(other).catch(ignore);
     }
     this.#loadTls();
-    const options = { host, port, lookup: this.#lookup, autoSelectFamily: true }, secureContext = this.#context;
-    const servername = net.isIP(host) ? undefined : host.replace(/\.$/, "");
+    const options = { host: ip ?? host, port, lookup: this.#lookup, autoSelectFamily: true };
+    const servername = net.isIP(host) ? undefined : host.replace(/\.$/, ""), secureContext = this.#context;
     const socket: net.Socket = secureContext
       ? tls.connect({ ...options, servername, secureContext, rejectUnauthorized: true, ALPNProtocols: ["http/1.1"] })
       : net.connect(options);

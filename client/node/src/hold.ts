@@ -1,5 +1,6 @@
 // A granted claim, a shard or a lease: its work, its loss, and its release.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { type Claim, GRACE_MS } from "./claim";
 import { asCoordError, asLoss, CoordError, hasCode, ignore, invalid, LockLostError, VERDICTS } from "./errors";
 import type { Session, Sessions } from "./sessions";
@@ -27,14 +28,27 @@ interface Tenure {
   /** The work's. */
   stop?: AbortController;
   guard?: string;
+  /** Whether the work's writes take the guard by default. */
+  impliesGuard?: boolean;
   /** Aborted with a CoordError when a shard is lost alone. Any other hold is lost with its session. */
   broken?: AbortController;
+}
+
+/** A guard that a work passes on to all that it starts. It ends with the work, because a pool may outlive that. */
+interface Implied {
+  guard: string;
+  /** The work's. */
+  signal: AbortSignal;
+  /** Those in flight that have taken the guard. Unset when the work has settled. */
+  writes?: Set<Promise<unknown>>;
 }
 
 /** The holds of one client. */
 export class Holds {
   /** Those of running work, by their guards. */
   readonly #working = new Map<string, Tenure>();
+  /** Outermost first. Only guards are inherited: a lock in a request of a leader's server is not nested. */
+  readonly #implied = new AsyncLocalStorage<Implied[]>();
 
   constructor(readonly sessions: Sessions, readonly log: Log) {}
 
@@ -61,15 +75,14 @@ export class Holds {
   /** Runs the work to its end. After a loss it disposes of the session and throws; otherwise the caller releases. */
   async run<T>(claim: Claim, session: Session, token: bigint, work: Work<Lock, T>,
     stop?: AbortController): Promise<Settled<T>> {
-    const { name, signal } = claim, kind = claim.kind === "election" ? "election" : "lock";
+    const { name, signal, impliesGuard } = claim, kind = claim.kind === "election" ? "election" : "lock";
     const guard = `${kind}:${name}:${token}`, subject = `the ${claim.kind} "${name}"`;
-    session.grant = { kind, name, token, confirmed: token };
-    const { settled, loss } = await this.supervise({ subject, session, signal, stop, guard },
+    this.sessions.rely(session, { kind, name, token, confirmed: token });
+    const { settled, loss } = await this.supervise({ subject, session, signal, stop, guard, impliesGuard },
       (hold) => work(Object.assign(hold, { name, token, guard })));
     session.grant = undefined;
     if (!loss) return settled;
-    // Closing the session would skip the delay.
-    if (claim.delay > 0) this.sessions.forget(session);
+    if (session.mustExpire(claim.delay)) this.sessions.forget(session);
     else await bounded(this.sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
     throw lossOf(loss, settled);
   }
@@ -80,7 +93,7 @@ export class Holds {
     if (unknown) throw invalid(`lease has no option "${unknown}"`);
     const session = await sessions.take(milliseconds("ttl", ttl ?? settings.ttl, TTL_MS_MIN), "session",
       within(settings.timeout, signal, sessions.closing));
-    session.grant = { kind: "lease" };
+    sessions.rely(session, { kind: "lease" });
     const { settled, loss } = await this.supervise({ subject: `the lease ${session.id}`, session, signal },
       (hold) => work(Object.assign(hold, { id: session.id })));
     await bounded(sessions.withdraw(session), within(loss ? GRACE_MS : settings.timeout)).catch(ignore);
@@ -89,15 +102,20 @@ export class Holds {
     return settled.value;
   }
 
-  /** Runs the work to its end, and aborts its signal at a loss. */
+  /** Runs the work to its end, and aborts its signal at a loss. Afterwards it waits for the work's guarded writes. */
   async supervise<T>(tenure: Tenure, work: Work<Hold, T>): Promise<{ settled: Settled<T>; loss?: LockLostError }> {
     const { subject, session, signal, guard = "", broken, stop = new AbortController() } = tenure;
     let loss: LockLostError | undefined, settled: Settled<T>, isOver = false;
-    losses.set(stop.signal, () => {
+    // It follows `stop`, but under the work's guard: a listener runs in the context of whoever aborts its signal.
+    const own = new AbortController(), writes = new Set<Promise<unknown>>();
+    const implied: Implied = { guard, signal: own.signal, writes: tenure.impliesGuard ? writes : undefined };
+    const scope = [...this.#implied.getStore() ?? [], implied].filter((each) => each.writes);
+    const abortWork = () => this.#implied.run(scope, () => own.abort(stop.signal.reason));
+    losses.set(own.signal, () => {
       session.remaining();
       return loss ?? lossBehind(signal);
     });
-    const hold = holdOf(stop.signal, () => !isOver && !lossBehind(stop.signal));
+    const hold = holdOf(own.signal, () => !isOver && !lossBehind(own.signal));
     // Work that waits only for its signal is not a finished program.
     let timer = setInterval(ignore, TIMER_MS_MAX);
     if (guard) this.#working.set(guard, tenure);
@@ -109,29 +127,45 @@ export class Holds {
       onAbort([stop.signal], () => {
         clearInterval(timer);
         timer = setInterval(() => this.log(`the work for ${subject} has not settled after its signal`), 30_000).unref();
+        abortWork();
       }),
     ];
     try {
       throwIfAborted([hold.signal]);
-      settled = { value: await work(hold) };
+      settled = { value: await this.#implied.run(scope, work, hold) };
     } catch (error) {
       settled = { error };
     }
-    const anyLoss = lossBehind(stop.signal);
-    subscriptions.forEach((unsubscribe) => unsubscribe());
-    clearInterval(timer);
-    this.#working.delete(guard);
-    isOver = true;
+    const anyLoss = lossBehind(own.signal);
+    [isOver, implied.writes] = [true, undefined];
     stop.abort(new CoordError("cancelled", `the work for ${subject} has ended`));
+    clearInterval(timer);
+    // The release would overtake the writes that the work has not awaited, and their guard would fail them.
+    if (!anyLoss && writes.size > 0) {
+      await bounded(Promise.allSettled(writes), within(Infinity, session.signal, broken?.signal)).catch(ignore);
+    }
+    subscriptions.forEach((unsubscribe) => unsubscribe());
+    this.#working.delete(guard);
     // After the loss of an outer hold, the work may have stopped halfway. This hold is intact, and is released.
     return { settled: anyLoss && !loss ? { error: lossOf(anyLoss, settled) } : settled, loss };
+  }
+
+  /** Sends a write with the guard that the caller has inherited, if any. */
+  async withImpliedGuard<T>(send: (guard?: string) => Promise<T>): Promise<T> {
+    const { guard, signal, writes } = this.#implied.getStore()?.findLast((each) => each.writes) ?? {};
+    // A write has only one guard, so the cluster would not notice the loss of an outer hold.
+    const loss = lossBehind(signal);
+    if (loss) throw new LockLostError("staleToken", loss.message);
+    const sent = send(guard);
+    writes?.add(sent);
+    return sent.finally(() => writes?.delete(sent));
   }
 
   /** Reports to a holder that the cluster has refused its guard. */
   refuse(guard: string, error: CoordError): void {
     const tenure = this.#working.get(guard);
     if (tenure?.broken) tenure.broken.abort(error);
-    else tenure?.session.end(error);
+    else tenure?.session.revoke(error);
   }
 }
 

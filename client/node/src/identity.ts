@@ -11,6 +11,13 @@ const FOREIGN_MS_MAX = 30_000;
 const STEPS = 10;
 const PROBE: Request = { method: "GET", path: "members", query: { progress: false }, probe: true };
 
+/** What the addresses have responded. A host name is one address, however many IP addresses it has. */
+interface Votes {
+  ids: Map<Address, Set<string>>;
+  /** Those of whose IP addresses most have responded, or none is left to wait for. */
+  final: Set<Address>;
+}
+
 export class Identity {
   /** The cluster's id, which never changes. Members of another cluster refuse the requests that carry it. */
   id?: string;
@@ -26,9 +33,10 @@ export class Identity {
 
   constructor(private readonly transport: Transport) {}
 
-  /** A single address has no other to be compared with, so its first response decides. */
+  /** A single IP address has no other to be compared with, so its first response decides. */
   get needsChoice(): boolean {
-    return this.id === undefined && this.transport.addresses.length > 1;
+    const { addresses, dialer } = this.transport;
+    return this.id === undefined && (addresses.length > 1 || dialer.known(addresses[0]!)?.length !== 1);
   }
 
   /** As after a restore. Time alone does not show that, because an idle client has not tried its addresses. */
@@ -69,31 +77,38 @@ export class Identity {
   /** Takes the cluster of a majority, or else the only one that responds. */
   async #choose(): Promise<void> {
     this.#stop = new AbortController();
-    const { transport } = this, ids = new Map<Address, string>(), limit = inBackground(Infinity, this.#stop.signal);
-    const { probes } = await this.#poll(ids, limit);
-    if (ids.size === 0) {
+    const { transport } = this, { addresses, dialer } = transport, limit = inBackground(Infinity, this.#stop.signal);
+    if (addresses.length === 1) await bounded(dialer.ipsOf(addresses[0]!), limit);
+    if (!this.needsChoice) return;
+    const votes: Votes = { ids: new Map(addresses.map((address) => [address, new Set()])), final: new Set() };
+    const clusters = () => new Set(votes.ids.values().flatMap((ids) => ids));
+    const { probes } = await this.#poll(votes, limit);
+    if (clusters().size === 0) {
       // An ordinary call waits for the first member, or fails with the cause. A slow probe may still be first.
-      const call = transport.send<string>({ ...PROBE }, "", limit).then(({ address, body }) => ids.set(address, body));
+      const call = transport.send<string>({ ...PROBE }, "", limit).then(({ address, body }) => {
+        votes.ids.get(address)!.add(body);
+        if (dialer.known(address)?.length === 1) votes.final.add(address);
+      });
       await Promise.race([call, Promise.any(probes).catch(() => call)]);
-      await this.#poll(ids, limit);
+      await this.#poll(votes, limit);
     }
-    const clusters = new Set(ids.values()), id = clusters.size === 1 ? [...clusters][0] : this.#majority(ids);
+    const id = clusters().size === 1 ? [...clusters()][0] : this.#majority(votes, addresses);
     if (id === undefined) {
-      const listing = [...ids].map(([{ text }, cluster]) => `${text} to ${cluster}`).sort().join(", ");
-      throw new CoordError("wrongCluster",
-        `the endpoints belong to different clusters (${listing}): check them, and the members' --initial-cluster`);
+      const listing = [...votes.ids].flatMap(([{ text }, ids]) => [...ids].map((each) => `${text} to ${each}`));
+      throw new CoordError("wrongCluster", `the endpoints belong to different clusters (${listing.sort().join(", ")})` +
+        ": check them, and the members' --initial-cluster");
     }
     this.id = id;
-    transport.moveTo(transport.addresses.find((address) => ids.get(address) === id)!);
+    transport.moveTo(addresses.find((address) => voteOf(votes, address) === id)!);
   }
 
-  /** Asks the addresses that `ids` lacks, until a majority agrees, or each has responded, failed or stayed silent. */
-  async #poll(ids: Map<Address, string>, limit: Limit): Promise<{ probes: Promise<void>[] }> {
+  /** Asks each address whose vote is open, until a majority agrees, or each has responded, failed or stayed silent. */
+  async #poll(votes: Votes, limit: Limit): Promise<{ probes: Promise<void>[] }> {
     const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
     // The probes are returned, because a slow one outlasts this wait.
-    const probes = transport.addresses.filter((address) => !ids.has(address)).map(async (address) => {
-      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", limit);
-      if (this.#majority(ids.set(address, body))) done.abort();
+    const probes = transport.addresses.filter((address) => !votes.final.has(address)).map(async (address) => {
+      await this.#ask(address, votes.ids.get(address)!, limit);
+      if (this.#majority(votes, [...votes.final.add(address)])) done.abort();
     });
     void Promise.allSettled(probes).then(() => done.abort());
     const stepMs = Math.min(PATIENCE_MS, transport.settings.timeout / 2) / STEPS;
@@ -102,8 +117,26 @@ export class Identity {
     return { probes };
   }
 
-  #majority(ids: Map<Address, string>): string | undefined {
-    const all = [...ids.values()];
-    return all.find((id) => 2 * all.filter((other) => other === id).length > this.transport.addresses.length);
+  /** Asks each of its IP addresses, and resolves when its vote is final. It rejects if all of them fail. */
+  async #ask(address: Address, ids: Set<string>, limit: Limit): Promise<void> {
+    const { transport } = this, ips = await transport.dialer.ipsOf(address), most = Promise.withResolvers<void>();
+    let responses = 0;
+    const probes = (ips.length > 1 ? ips : [undefined]).map(async (ip) => {
+      ids.add((await transport.send<string>({ ...PROBE, onlyAt: address, ip }, "", limit)).body);
+      if (2 * ++responses > ips.length) most.resolve();
+    });
+    await Promise.race([most.promise, Promise.allSettled(probes)]);
+    await Promise.any(probes);
   }
+
+  #majority(votes: Votes, voters: Address[]): string | undefined {
+    const all = voters.map((address) => voteOf(votes, address));
+    return all.find((id) => id && 2 * all.filter((other) => other === id).length > this.transport.addresses.length);
+  }
+}
+
+/** A name that leads to two clusters votes for neither. */
+function voteOf({ ids }: Votes, address: Address): string | undefined {
+  const [id, other] = ids.get(address)!;
+  return other ? undefined : id;
 }

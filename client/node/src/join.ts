@@ -1,6 +1,6 @@
 // The loop of `join`. The rules are in client/docs/contract.md, and the requests in client/docs/groups.md.
 
-import { refuseGuard } from "./arguments";
+import { withoutOptOut } from "./arguments";
 import { GRACE_MS, POLL_MS } from "./claim";
 import { describe, except, ignore, invalid, SESSION_ENDED, VERDICTS } from "./errors";
 import type { Holds, Work } from "./hold";
@@ -19,7 +19,7 @@ const RELEASES_MAX = 4096;
 export async function join(holds: Holds, name: string, value: string, work: Work<Shard, unknown> | undefined,
   options: JoinOptions): Promise<void> {
   const { sessions, log } = holds, { cluster } = sessions, loop = new Loop(sessions, log, `the group "${name}"`);
-  const { signal, onError, ttl = cluster.settings.ttl, shards = 0, ...terms } = refuseGuard(options);
+  const { signal, onError, ttl = cluster.settings.ttl, shards = 0, ...terms } = withoutOptOut(options);
   const ttlMs = milliseconds("ttl", ttl, TTL_MS_MIN), body = encodeJson({ ...terms, value, shards });
   if (shards && !work) throw invalid("a group with shards needs a work, and the options come after it");
   if (work && !shards) throw invalid("the work would never run: set the option shards, or leave the work out");
@@ -47,8 +47,7 @@ export async function join(holds: Holds, name: string, value: string, work: Work
     const worker = new Worker(holds, loop, session, name, work ?? ignore, options);
     await worker.serve();
     const loss: unknown = session.signal.reason;
-    // Closing a lost session would skip the delay.
-    if (loss && milliseconds("delay", terms.delay ?? 0) > 0) previous = void sessions.forget(session);
+    if (session.mustExpire(milliseconds("delay", terms.delay ?? 0))) previous = void sessions.forget(session);
     else await bounded(sessions.withdraw(session), within(cluster.settings.timeout)).catch(ignore);
     if (worker.failure) throw worker.failure.error;
     await loop.pauseAfter(loss ?? "the worker has left", { signals });
@@ -79,7 +78,8 @@ export class Worker {
   /** Resolves when the worker is lost or has to leave, and all its work has ended. */
   async serve(): Promise<void> {
     const { session, name } = this;
-    session.grant = { kind: "group", name, confirmed: 0n, review: (assignment) => this.#loseUnlisted(assignment) };
+    this.loop.sessions.rely(session,
+      { kind: "group", name, confirmed: 0n, review: (assignment) => this.#loseUnlisted(assignment) });
     const tasks = [this.#follow(), this.#handOver(), this.#sendMarks()];
     for (const task of tasks) task.catch((error) => this.fail(error));
     await pause(within(Infinity, this.#leaving.signal, session.signal, this.options.signal));

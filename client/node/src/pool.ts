@@ -23,10 +23,15 @@ export class Pool {
   take(forRenewal: boolean): Connection {
     for (;;) {
       const connection = (forRenewal ? this.#reserved.pop() : undefined) ?? this.#others.pop() ?? this.#surplus()
-        ?? this.#dial();
+        ?? this.dial();
       if (connection.isReusable) return connection;
       connection.close();
     }
+  }
+
+  /** Sets a connection aside for the next renewal. */
+  reserve(): void {
+    this.put(this.take(true), true);
   }
 
   put(connection: Connection, forRenewal: boolean): void {
@@ -43,13 +48,8 @@ export class Pool {
     for (const connection of this.#all) connection.close();
   }
 
-  /** After a slow spell, the renewals may have all the connections that a member allows. They keep only one. */
-  #surplus(): Connection | undefined {
-    return this.#reserved.length > 1 ? this.#reserved.shift() : undefined;
-  }
-
-  #dial(): Connection {
-    const connection = new Connection(this.dialer.dial(this.address)), lists = [this.#reserved, this.#others];
+  dial(ip?: string): Connection {
+    const connection = new Connection(this.dialer.dial(this.address, ip)), lists = [this.#reserved, this.#others];
     this.#all.add(connection);
     connection.socket.setTimeout(IDLE_MS_MAX).on("timeout", () => {
       if (lists.some((idle) => idle.includes(connection))) connection.close();
@@ -58,5 +58,10 @@ export class Pool {
       for (const idle of lists) if (idle.includes(connection)) idle.splice(idle.indexOf(connection), 1);
     });
     return connection;
+  }
+
+  /** After a slow spell, the renewals may have all the connections that a member allows. They keep only one. */
+  #surplus(): Connection | undefined {
+    return this.#reserved.length > 1 ? this.#reserved.shift() : undefined;
   }
 }

@@ -45,6 +45,10 @@ export class Renewer {
     return this.#sessions.size === 0;
   }
 
+  get isIdle(): boolean {
+    return this.#inFlight.size === 0;
+  }
+
   /** Takes a new session if it fits. It leaves at the first tick after its end. */
   add(session: Session, opened: number): boolean {
     const fits = this.#sessions.size < SESSIONS_MAX;
@@ -124,7 +128,8 @@ export class Renewer {
       } catch (thrown) {
         const error = asCoordError(thrown);
         // Only the cluster's verdict ends a session before its deadline.
-        if (hasCode(error, ...SESSION_ENDED, "permissionDenied") && !(error instanceof HostRefusal)) session.end(error);
+        if (hasCode(error, ...SESSION_ENDED)) session.revoke(error);
+        if (hasCode(error, "permissionDenied") && !(error instanceof HostRefusal)) session.end(error);
         if (!renewal.dropped.signal.aborted) session.renewalFailure = error;
         return session.signal.aborted;
       }
@@ -142,7 +147,7 @@ export class Renewer {
     if (grant && grant.kind !== "lease" && (lost || BigInt(lostAt ?? 0) > grant.confirmed)) {
       if (grant.kind === "group") await this.#review(renewal, grant, id);
       else if (!await this.#confirm(renewal, grant) && session.grant === grant) {
-        session.end(new CoordError("lockNotHeld", "it was broken"));
+        session.revoke(new CoordError("lockNotHeld", "it was broken"));
       }
     }
     if (session.remaining() > 0) session.extend(renewal.sent);  // a late response must not revive the session

@@ -29,6 +29,7 @@ export class Session {
   idleSince = 0;
   #validUntil = 0;
   #writes = 0;
+  #isRevoked = false;
   readonly #ended = new AbortController();
   /** Aborted with a CoordError when the session can no longer be relied on. */
   readonly signal: AbortSignal = this.#ended.signal;
@@ -56,6 +57,20 @@ export class Session {
 
   end(cause: CoordError): void {
     this.#ended.abort(cause);
+  }
+
+  /** Ends it because the cluster has ended the session or its grant. */
+  revoke(cause: CoordError): void {
+    this.#isRevoked = true;
+    this.end(cause);
+  }
+
+  /**
+   * Whether closing it would skip the delay of a lost hold that the cluster still lists. After a break or a kill the
+   * delay runs anyway, and the next holder waits for the close.
+   */
+  mustExpire(delay: number): boolean {
+    return delay > 0 && this.signal.aborted && !this.#isRevoked;
   }
 }
 
@@ -91,6 +106,13 @@ export class Sessions {
     while (!this.#renewers.some((each) => each.add(session, sent))) this.#renewers.push(new Renewer(this.cluster));
     this.#stopTicking ??= every(TICK_MS, () => this.#tick());
     return session;
+  }
+
+  /** Precedes the work, whose requests could otherwise take the connection that the first renewal needs. */
+  rely(session: Session, grant: Session["grant"]): void {
+    const { transport } = this.cluster;
+    session.grant = grant;
+    transport.poolOf(transport.addresses[0]!).reserve();
   }
 
   /** Takes back a session that holds nothing and waits for nothing. */
@@ -181,6 +203,9 @@ export class Sessions {
     if (this.#renewers.length > 0 && at >= this.#spareAt) {
       this.#spareAt = at + SPARE_INTERVAL_MS * (1 + Math.random());
       this.cluster.transport.connectSpare();
+      // With a long TTL, the reserved connection is closed between two renewals.
+      const isUnused = this.#renewers.every((renewer) => renewer.isIdle);
+      if (isUnused && this.#open.values().some(({ grant }) => grant)) this.cluster.transport.connectSpare(0);
     }
     if (this.#open.size === 0) {
       this.#stopTicking?.();

@@ -1,5 +1,6 @@
 // One grant of a shard to a worker: its work, that work's failures, and the marks that show them in the group.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { StringDecoder } from "node:string_decoder";
 import { CoordError, describe, ignore } from "./errors";
 import type { Worker } from "./join";
@@ -19,6 +20,8 @@ export class OwnedShard {
   isOwned = true;
   readonly #stop = new AbortController();
   readonly #broken = new AbortController();
+  /** Runs the error handler without the shard's guard, so that a loss fails no report. */
+  readonly #outside = AsyncLocalStorage.snapshot();
   /** Removes the mark of a failure. */
   #recovery?: NodeJS.Timeout;
 
@@ -44,15 +47,16 @@ export class OwnedShard {
     await (previous && this.#awaitPrevious(previous));
     // After an outage, work must not start with a shard that is about to be lost.
     while (!stop.signal.aborted && session.remaining() < session.ttl / 3) await pause(within(100, stop.signal));
-    const guard = `shard:${name}:${number}:${token}`;
-    const tenure = { subject, session, guard, stop, broken: this.#broken, signal: worker.options.signal };
-    const { loss } = await worker.holds.supervise(tenure, async (hold) => {
+    const guard = `shard:${name}:${number}:${token}`, { signal, guard: optOut } = worker.options;
+    const tenure = { subject, session, guard, impliesGuard: !optOut, stop, broken: this.#broken, signal };
+    await worker.holds.supervise(tenure, async (hold) => {
       await this.#run(Object.assign(hold, { name, number, token, guard })).catch((error) => worker.fail(error));
       await pause(within(Infinity, stop.signal));
     });
     clearTimeout(this.#recovery);
     this.isOwned = false;
-    if (!loss) worker.release(this);
+    // After a break too, because the next owner waits for it. A lost session sends no release.
+    worker.release(this);
     await previous;
   }
 
@@ -81,7 +85,7 @@ export class OwnedShard {
       // The decoder drops a character that is cut short.
       const reason = new StringDecoder().write(Buffer.from(describe(settled.error)).subarray(0, REASON_BYTES_MAX));
       worker.mark(this, "failing", reason);
-      await onError(settled.error, shard);
+      await this.#outside(onError, settled.error, shard);
       const ms = runs.nextPause();
       this.#recovery = setTimeout(() => worker.mark(this, "none"), ms + STEADY_MS);
       await pause(within(ms, shard.signal));

@@ -21,6 +21,8 @@ const TIMEOUT_MS = 30_000;
 /** Cleans up when its input ends, so also if this process is killed. The last line has the running member's id. */
 const WATCHDOG = 'while read line; do member=$line; done; [ -z "$member" ] || kill -KILL "$member"; rm -rf "$0"';
 
+interface WireHolder { session: string; token?: WireInteger; delay_ms: number }
+
 /** A cluster of one member, on a free port of 127.0.0.1 and in a temporary directory. */
 export class Server {
   readonly endpoint: string;
@@ -65,7 +67,10 @@ export class Server {
     return this.#clients.at(-1)!;
   }
 
-  /** Takes the lock from its holders. They notice within a quarter of their TTL, or at a guarded write. */
+  /**
+   * Takes the lock from its holders. They notice within a quarter of their TTL, or at a guarded write. The next holder
+   * starts at once, unless the hold has a `delay`.
+   */
   async breakLock(name: string): Promise<void> {
     await this.#breakHolders("locks/", name);
   }
@@ -80,7 +85,9 @@ export class Server {
     const owner = await this.#call<WireItem>("GET", "kv/", { key: `${mirrorOf(name)}owner/${shard}` })
       .catch(except("notFound"));
     if (!owner) throw new CoordError("lockNotFound", `nobody holds shard ${shard} of "${name}"`);
-    await this.#call("DELETE", "groups/", { name, shard, token: owner.create_revision, break: true });
+    const { workers } = await this.#call<{ workers: WireHolder[] }>("GET", "groups/", { name });
+    const skipDelay = workers.find(({ session }) => session === owner.value)?.delay_ms === 0;
+    await this.#call("DELETE", "groups/", { name, shard, token: owner.create_revision, break: true, skipDelay });
   }
 
   /** Kills the member. Its data and its endpoint stay. */
@@ -140,11 +147,11 @@ export class Server {
   }
 
   async #breakHolders(path: string, name: string): Promise<void> {
-    const shown = await this.#call<{ holders: { token: WireInteger }[] }>("GET", path, { name })
+    const shown = await this.#call<{ holders: WireHolder[] }>("GET", path, { name })
       .catch(except("lockNotFound", "noLeaderElected"));
     if (!shown?.holders.length) throw new CoordError("lockNotFound", `nobody holds "${name}"`);
-    for (const token of new Set(shown.holders.map(({ token }) => token))) {
-      await this.#call("DELETE", path, { name, token, break: true });
+    for (const [token, delay] of new Map(shown.holders.map((holder) => [holder.token, holder.delay_ms]))) {
+      await this.#call("DELETE", path, { name, token, break: true, skipDelay: delay === 0 });
     }
   }
 

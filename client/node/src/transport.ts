@@ -34,6 +34,8 @@ export interface Request {
   probe?: boolean;
   /** Makes only one attempt, at this address. */
   onlyAt?: Address;
+  /** With `onlyAt`: one of its IP addresses. The attempt has a connection of its own. */
+  ip?: string;
   /** Set when an attempt may have been applied. */
   inDoubt?: boolean;
   /** Set when an attempt outlives its call. It resolves when that attempt's connection is free or closed. */
@@ -53,6 +55,7 @@ export interface Stream { parts: AsyncIterable<Buffer>; close: () => void }
 export class Transport {
   /** The first one is in use, and the second one is the spare. */
   readonly addresses: Address[];
+  readonly dialer: Dialer;
   readonly identity = new Identity(this);
   /** Of the latest attempt, unless one has succeeded since. It explains a timeout best. */
   lastFailure?: CoordError;
@@ -65,7 +68,7 @@ export class Transport {
   readonly #pools: Map<Address, Pool>;
 
   constructor(readonly settings: Settings) {
-    const dialer = new Dialer(settings);
+    const dialer = this.dialer = new Dialer(settings);
     this.addresses = shuffled(settings.addresses);
     this.#pools = new Map(this.addresses.map((address) => [address, new Pool(dialer, address)]));
   }
@@ -101,9 +104,9 @@ export class Transport {
     this.poolOf(address).thin();
   }
 
-  /** Keeps a connection for renewals at the next address, so that a failover needs no handshake. */
-  connectSpare(): void {
-    const spare = this.addresses[1];
+  /** Keeps a connection for renewals, by default at the next address, so that a failover needs no handshake. */
+  connectSpare(index = 1): void {
+    const spare = this.addresses[index];
     if (!spare || this.poolOf(spare).hasReserved) return;
     // A member closes a connection that stays without a request. Any response will do, though it is not the API's.
     this.send({ method: "GET", path: "/livez", lane: "renewal", onlyAt: spare }, "", inBackground(3 * PATIENCE_MS))

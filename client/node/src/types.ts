@@ -1,5 +1,8 @@
 // The arguments and results of the client's methods.
 
+/** For the option `guard`. A write then has no guard, and a hold gives its guard to no write. */
+export const UNGUARDED: unique symbol = Symbol("coord.UNGUARDED");
+
 /** Milliseconds, or a text with units, such as `"500ms"`, `"10s"` or `"1h30m"`. */
 export type Duration = number | string;
 
@@ -64,11 +67,14 @@ export interface ListOptions extends ReadOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** Applies the write only while this lock, leadership, shard or attempt lasts. A string is its `guard`. */
-  guard?: Lock | string;
+  /**
+   * Applies the write only while this lock, leadership, shard or attempt lasts. A string is its `guard`. The default is
+   * the client's innermost exclusive hold whose work has started the caller, and still runs.
+   */
+  guard?: Lock | string | typeof UNGUARDED;
 }
 
-/** Without one of these options, a write removes the key's expiry. Only the method `increment` then keeps it. */
+/** Without one of these options, a put removes the key's expiry, and an increment keeps it. */
 export interface Expiry {
   ttl?: Duration;
   /** Deletes the key when this lease ends. A string is the `id` of one. */
@@ -93,6 +99,8 @@ export interface LeaseOptions extends CallOptions {
 export interface ClaimOptions extends LeaseOptions {
   /** Keeps the lock free for this long if it is lost instead of released. */
   delay?: Duration;
+  /** Keeps this hold from guarding the writes of its work by default. */
+  guard?: typeof UNGUARDED;
 }
 
 export interface WaitOptions extends ClaimOptions {
@@ -120,7 +128,10 @@ export interface JoinOptions extends ClaimOptions {
   id?: string;
   /** How long the shards wait for the next worker with this id. */
   returnWithin?: Duration;
-  /** Gets a failure of the work, which then does not end the loop. The shard is marked, and its work runs again. */
+  /**
+   * Gets a failure of the work, which then does not end the loop. The shard is marked, and its work runs again.
+   * The shard does not guard the handler's writes.
+   */
   onError?: (error: unknown, shard: Shard) => unknown;
 }
 

@@ -4,7 +4,18 @@ const { connect, test } = require("./support");
 
 test("the login file gives the rights of its user, and no more", async () => {
   const client = connect();
-  await client.lock("billing/run", (guard) => client.put("billing/total", "7", { guard }));
+  await client.lock("billing/run", () => client.put("billing/total", "7"));
   assert.equal((await client.get("billing/total")).value, "7");
   await assert.rejects(client.get("payroll/total"), { code: "permissionDenied" });
+});
+
+test("revisions and tokens that start from the clock keep every digit", async () => {
+  const client = connect(), key = "billing/large";
+  const [token, revision] = await client.lock(key, async (lock) => [lock.token, await client.put(key, "1")]);
+  assert.ok(token > 2n ** 40n && revision > token);
+  const item = await client.get(key);
+  assert.equal(item.modRevision, revision);
+  assert.ok(await client.cas(key, item, "2"));
+  assert.equal((await client.get(key, { revision })).value, "1");
+  for await (const { events } of client.watch(key, { after: revision })) return assert.equal(events[0].value, "2");
 });

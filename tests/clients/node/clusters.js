@@ -1,6 +1,7 @@
 // Endpoints of two clusters, and a restore. The clock runs faster during outages.
 // The argument real-time adds the tests that need the real clock.
 const assert = require("node:assert/strict");
+const dns = require("node:dns");
 const { api, connect, holding, member, proxy, sleep, test, until } = require("./support");
 
 const FOREIGN = process.env.FOREIGN_MEMBER, REAL_TIME = process.argv[2] === "real-time";
@@ -10,6 +11,8 @@ const several = (make) => Promise.all(Array.from({ length: 8 }, make));
 const realNow = performance.now.bind(performance);
 let skippedMs = 0;
 performance.now = () => realNow() + skippedMs;
+const hosts = new Map();
+dns.promises.lookup = async (host) => hosts.get(host);
 
 /** Lets time pass until the condition holds. */
 async function hurryUntil(condition, stepMs = 500) {
@@ -19,13 +22,24 @@ async function hurryUntil(condition, stepMs = 500) {
 }
 
 /** A member that stalls would count as silent, so without real-time its proxy names the cluster for it. */
-async function prompt(target) {
+async function prompt(target, ...at) {
   const { cluster } = await api("GET", "members", target), greeting = { status: 200, page: "{}", cluster };
-  return proxy((request) => !REAL_TIME && request.startsWith("GET /v1/members") && greeting, target);
+  return proxy((request) => !REAL_TIME && request.startsWith("GET /v1/members") && greeting, target, ...at);
 }
+
+/** Returns an endpoint whose IP addresses have these proxies. Each is made by a function of its host and port. */
+async function nameOf(...makers) {
+  const ways = [], found = makers.map((_, index) => ({ address: `127.0.0.${index + 1}`, family: 4 }));
+  const port = () => Number(ways[0]?.endpoints.split(":")[1] ?? 0);
+  for (const make of makers) ways.push(await make(found[ways.length].address, port()));
+  hosts.set(`${port()}.test`, found);
+  return { name: `${port()}.test:${port()}`, ways, found };
+}
+const to = (target) => (...at) => prompt(target, ...at), failing = (how) => (...at) => proxy(() => how, member, ...at);
 
 function redirect(way, fault, target = way.target) {
   Object.assign(way, { fault: () => fault, target }).cut();
+  return way;
 }
 
 test("endpoints without a majority are refused before anything is asked of them", async (name) => {
@@ -52,6 +66,41 @@ test("a member that is dead, silent or has not joined yet does not count", async
     await several(() => connect({ endpoints: [other, member] }).increment(key));
   }
   assert.equal((await connect().get(key)).value, "24");
+});
+
+test("one name with the addresses of two clusters is refused, also if they return after an outage", async (key) => {
+  const { name, ways } = await nameOf(to(member), to(FOREIGN)), faults = ways.map((way) => way.fault);
+  ways[1].delay = 200;
+  for (const endpoints of [name, [name, member]]) {
+    await several(() => assert.rejects(connect({ endpoints }).lock(key, assert.fail), WRONG));
+  }
+  for (const way of ways) redirect(way, "refuse").sent.length = 0;
+  const refusal = assert.rejects(connect({ endpoints: name }).lock(key, assert.fail), WRONG);
+  await until(() => ways.every((way) => way.sent.length > 1));
+  for (const way of ways) way.fault = faults.shift();
+  await refusal;
+});
+
+test("a name counts once for the majority", async (key) => {
+  const { name } = await nameOf(to(FOREIGN), to(FOREIGN), to(FOREIGN));
+  const ways = [await prompt(member), await prompt(member)];
+  for (const way of ways) way.delay = 50;
+  await several(() => connect({ endpoints: [name, ...addresses(ways)] }).increment(key));
+  assert.equal((await api("GET", `kv/${key}`)), 8);
+});
+
+test("a name's address that is dead, silent or has not joined yet does not count", async (key) => {
+  const unjoined = { status: 503, page: "{}", cluster: "0" };
+  const { name, found } = await nameOf(to(member), failing("ignore"), failing(unjoined));
+  found.push({ address: "::1", family: 6 });
+  await several(() => connect({ endpoints: name }).increment(key));
+  assert.equal((await api("GET", `kv/${key}`)), 8);
+});
+
+test("a name with one address is not compared", async (key) => {
+  const { name, ways } = await nameOf(to(member));
+  await connect({ endpoints: name }).get(key);
+  assert.equal(ways[0].sent.length, 1);
 });
 
 test("endpoints are compared when they return after an outage", async (name) => {
@@ -97,6 +146,15 @@ if (REAL_TIME) {
       await several(() => connect({ endpoints: [member, ...others] }).get(key));
       assert.equal(Math.round((performance.now() - began) / 1000), seconds);
     }
+  });
+
+  test("a name's silent address costs nothing if most of them respond, and neither does a dead one", async (key) => {
+    const mute = (...at) => proxy((request) => request.startsWith("GET /v1/members") && "ignore", member, ...at);
+    const headless = await nameOf(to(member), to(member), mute), local = await nameOf(to(member));
+    local.found.push({ address: "::1", family: 6 });
+    const began = performance.now();
+    for (const { name } of [headless, local]) await several(() => connect({ endpoints: name }).get(key));
+    assert.ok(performance.now() < began + 1000);
   });
 
   test("callers with a short timeout reach a slow member beside a silent one", async (key) => {

@@ -113,6 +113,31 @@ test("renewals and releases pass requests that are stuck, and a second address i
   await stuck;
 });
 
+for (const kind of ["lock", "join"]) {
+  test(`the first renewal of ${kind} needs no new connection, although a request has taken one`, async (name) => {
+    const way = await proxy(), client = connect({ endpoints: way.endpoints, ttl: "10m" }), stop = new AbortController();
+    const { signal } = stop, updates = client.watch(name, { list: true, signal });
+    const { finish } = await holding((work) =>
+      kind === "lock" ? client.lock(name, work) : client.join(name, "", work, { shards: 1, signal }));
+    await updates.next();
+    const ready = [...way.sockets], renewed = Promise.withResolvers();
+    way.fault = (request, socket) => void (request.includes("/renew") && renewed.resolve(socket));
+    suspend(150);
+    assert.ok(ready.includes(await renewed.promise));
+    stop.abort();
+    await finish();
+  });
+}
+
+test("a holder replaces its connection for renewals before the next one is due", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints, ttl: "1h" });
+  const { finish } = await holding((work) => client.lock(name, work));
+  way.cut();
+  await until(() => (suspend(1), way.sockets.length > 0));
+  assert.ok(!way.sent.join().includes("/renew"));
+  await finish();
+});
+
 test("a release passes claims that are stuck", async (name) => {
   const way = await proxy(), client = connect({ endpoints: way.endpoints, timeout: "10m" });
   const { finish } = await holding((work) => client.lock(name, work));

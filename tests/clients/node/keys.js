@@ -70,14 +70,14 @@ test("a rate limit keeps its window, and a late refund creates no key", async (k
   assert.equal(Math.round((await client.get(key)).remainingMs / 3.6e6), 1);
 });
 
-test("cas, and an increment in a transaction or with keepLease false, make a key permanent", async (key) => {
+test("cas makes a key permanent, but an increment in a transaction does not", async (key) => {
   const client = connect();
-  for (const write of [() => client.cas(key, "1", "2"), () => client.txn({ then: [{ op: "increment", key }] }),
-    () => client.increment(key, 1, { keepLease: false })]) {
+  for (const [write, isPermanent] of [[() => client.cas(key, "1", "2"), true],
+    [() => client.txn({ then: [{ op: "increment", key }] }), false]]) {
     await client.put(key, "1", { ttl: "1h" });
     await write();
     const { value, remainingMs } = await client.get(key);
-    assert.deepEqual([value, remainingMs], ["2", undefined]);
+    assert.deepEqual([value, remainingMs === undefined], ["2", isPermanent]);
   }
 });
 

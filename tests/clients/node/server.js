@@ -6,7 +6,7 @@ const fs = require("node:fs");
 const net = require("node:net");
 const { LockLostError } = require("coord");
 const { Server } = require("coord/testing");
-const { aborted, holding, test, until, worker } = require("./support");
+const { aborted, api, holding, test, until, worker } = require("./support");
 
 const TERMS = { timeout: "20s", ttl: "30s", log() {} };
 process.env.TMPDIR = fs.mkdtempSync(`${process.cwd()}/a folder `);
@@ -40,6 +40,23 @@ test("it breaks each kind of hold, and ignores the variables of the shell", asyn
   await Promise.all([server.close(), server.close()]);
   await assert.rejects(client.get(name), { code: "cancelled" });
   assert.ok(isClean() && await isDown(server.endpoint));
+});
+
+test("after its break the next holder starts at once, unless the hold has a delay", async (name) => {
+  const server = await Server.start(), client = server.client({ ...TERMS, ttl: "1h" });
+  for (const delay of [0, "10m"]) {
+    const own = name + delay, lock = await holding((work) => client.lock(own, work, { delay }));
+    const stop = new AbortController(), { signal } = stop;
+    const shard = await holding((work) => client.join(own, "", work, { shards: 1, delay, signal }));
+    await server.breakLock(own);
+    await server.breakShard(own, 0);
+    assert.equal(await client.lock(own, () => "free", { wait: 0 }).catch(({ code }) => code),
+      delay ? "lockBusy" : "free");
+    assert.equal((await api("GET", `groups/${own}`, server.endpoint)).shards[0].delay_ms > 0, !!delay);
+    stop.abort();
+    await Promise.allSettled([lock.finish(), shard.finish()]);
+  }
+  await server.close();
 });
 
 test("an outage keeps the data and the endpoint, also if its action fails", async (key) => {

@@ -9,7 +9,8 @@ const { aborted, api, connect, holding, pick, proxy, random, some, suspend, test
 
 const failure = new Error("failed 🔥"), CANCELLED = { code: "cancelled" };
 const show = (name) => api("GET", `groups/${name}`);
-const breakShard = ({ name, number, token }) => api("DELETE", `groups/${name}?break&shard=${number}&token=${token}`);
+const breakShard = ({ name, number, token }) =>
+  api("DELETE", `groups/${name}?break&skip_delay&shard=${number}&token=${token}`);
 const changes = ({ value }) =>
   value.events.map(({ type, key, value, previous }) => [type, key, value, previous?.value]);
 

@@ -14,7 +14,7 @@ async function hanging(name, options) {
   });
   await until(() => self.running.size === 2);
   hung = self.running.get(0);
-  await api("DELETE", `groups/${name}?break&shard=0&token=${hung.token}`);
+  await api("DELETE", `groups/${name}?break&skip_delay&shard=0&token=${hung.token}`);
   return { ...self, finish: () => finish(), runsAgain: () => self.running.get(0)?.token > hung.token };
 }
 

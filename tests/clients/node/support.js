@@ -44,9 +44,9 @@ async function until(condition) {
   }
 }
 
-async function listen(server) {
-  await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  return `127.0.0.1:${server.address().port}`;
+async function listen(server, host = "127.0.0.1", port = 0) {
+  await once(server.listen(port, host).unref(), "listening");
+  return `${host}:${server.address().port}`;
 }
 
 function responseOf({ status, page, cluster }) {
@@ -57,7 +57,7 @@ function responseOf({ status, page, cluster }) {
  * `fault(request, socket)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
  * `edit(text)` may change the responses. `sent` has the requests. New connections go to `target`.
  */
-async function proxy(fault = () => {}, target = member) {
+async function proxy(fault = () => {}, target = member, ...at) {
   const cut = () => self.sockets.splice(0).forEach((each) => each.destroy());
   const self = { fault, target, sent: [], sockets: [], cut };
   self.endpoints = await listen(net.createServer({ noDelay: true }, (near) => {
@@ -80,7 +80,7 @@ async function proxy(fault = () => {}, target = member) {
       else if (self.delay) setTimeout(() => near.write(data), self.delay);
       else near.write(data);
     });
-  }));
+  }), ...at);
   return self;
 }
 
@@ -114,7 +114,8 @@ function suspend(seconds) {
   os.uptime = () => uptime() + seconds;
 }
 
-const breakIt = ({ name, token }, kind = "locks") => api("DELETE", `${kind}/${name}?break&token=${token}`);
+const breakIt = ({ name, number, token }, kind = "locks") =>
+  api("DELETE", `${kind}/${name}?break&token=${token}${kind === "groups" ? `&shard=${number}` : ""}`);
 const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
 const random = (limit) => (seed = seed * 48271 % 2147483647) % limit;
 const pick = (list) => list[random(list.length)];

@@ -190,7 +190,7 @@ class Traces(Case):
     def test_restarts_keep_the_trace_and_do_not_repeat_it(self):
         self.start()
         session = self.session("locks/a")
-        self.cluster.coordctl("lock", "--break", "a")
+        self.cluster.coordctl("lock", "--break", "a", "--skip-delay")
         event = self.trace(session)
         eventually("it is saved", lambda: b'lock "a"' in (self.member.data / "cluster-events").read_bytes())
         self.member.kill()  # so the entry is replayed

@@ -98,10 +98,11 @@ class Quotas(unittest.TestCase):
         for _ in range(200):
             self.session("ann")
         self.assertEqual(self.call("bob", "POST", "/v1/users/ann/evict").status, 403)
-        self.assertEqual(self.call("root", "POST", "/v1/users/ann/evict").json(), {"leases": 201, "shards": 300})
+        self.assertEqual(self.call("root", "POST", "/v1/users/ann/evict?skip_delay").json(),
+                         {"leases": 201, "shards": 300})
         eventually("only ann's are gone", lambda: list(self.used().values()) == [0, 303])
         self.ctl("user", "remove", "bob")
-        self.assertEqual(json.loads(self.ctl("user", "evict", "bob", "-o", "json").stdout),
+        self.assertEqual(json.loads(self.ctl("user", "evict", "bob", "--skip-delay", "-o", "json").stdout),
                          {"user": "bob", "leases": 1, "shards": 300})
         eventually("all are gone", lambda: list(self.used().values()) == [0, 0])
 

@@ -63,6 +63,27 @@ TEST_F(Cert, Certificates_PassStrictVerification_OnlyForTheirPurposeAndHosts) {
   EXPECT_EQ(out("stat -c %a pki/*.key | sort -u"), "600\n");
 }
 
+// The certificate names only the host, as it may for a restored cluster beside its original.
+TEST_F(Cert, NameWithTheAddressesOfTwoClusters_IsRefused_OverTls) {
+  if (sh("grep -q '^0*1 ' /proc/net/if_inet6").exit_code != 0) GTEST_SKIP() << "needs ::1";
+  out("coordctl cert issue pki --member local --host localhost");
+  const std::vector<std::string> tls = {"--tls-ca",   path("pki/ca.crt"),
+                                        "--tls-cert", path("pki/local.crt"),
+                                        "--tls-key",  path("pki/local.key")};
+  Cluster first(lone_member(tls));
+  first.start_all();
+  const std::string port = first.endpoints().substr(first.endpoints().rfind(':'));
+  const std::string put = "coordctl --tls-ca pki/ca.crt --endpoints localhost" + port + " put k v";
+  ASSERT_TRUE(eventually([&] { return sh(put).exit_code == 0; })) << sh(put).err;
+  std::vector<std::string> command = {program("coordd"), "--name",        "local",
+                                      "--data-dir",      path("second"),  "--listen-client",
+                                      "[::1]" + port,    "--listen-peer", "[::1]:0"};
+  command.insert(command.end(), tls.begin(), tls.end());
+  const Process second(command, {.output_file = path("log")});
+  EXPECT_TRUE(eventually([&] { return sh(put).err.contains("belong to different clusters"); }))
+      << file_text(path("log"));
+}
+
 TEST_F(Cert, LoginFile_GivesTheLibraryItsOptions_UnlessVariablesOverrideThem) {
   using Endpoints = std::vector<std::string>;
   out("coordctl init n1=10.0.0.1,n2=10.0.0.2; sed 1s/:4701//g root.pem > portless.pem; "

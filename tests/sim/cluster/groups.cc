@@ -87,6 +87,7 @@ rpc::Task<void> GroupWorkload::use_guards(Worker& worker) {
     host.begin(write_guarded(host, shard_key(shard), guard));
     if (!host.rng().chance(1, 20)) continue;
     broken_.emplace(shard, guard.token);
+    if (!truth_.is_finished) unawaited_.emplace(shard, guard.token);
     internal::async(host.engine(), op::BreakShard{kGroupName, shard, guard.token, {}},
                     [](const Status&) {});
   }
@@ -111,7 +112,7 @@ rpc::Task<void> GroupWorkload::work(Worker& worker, Shard granted) {
                                     [&] { return shard.held(); });
   // Of no session, because the work may outlast its own by the delay.
   const HolderChecker::Belief works(holders, key, LeaseId(),
-                                    [&] { return !broken_.contains(grant); });
+                                    [&] { return !unawaited_.contains(grant); });
   worker.grants.push_back(shard.guard());
   worker.running.insert(grant);
 

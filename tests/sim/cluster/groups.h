@@ -69,7 +69,8 @@ class GroupWorkload {
   bool has_sick_worker_;                        // the first
   std::map<std::uint32_t, LockToken> started_;  // the last token whose work began, by shard
   std::list<Worker> workers_;
-  std::set<std::pair<std::uint32_t, LockToken>> broken_;  // from when the break is requested
+  std::set<std::pair<std::uint32_t, LockToken>> broken_;     // from when the break is requested
+  std::set<std::pair<std::uint32_t, LockToken>> unawaited_;  // those before the upgrade finished
 };
 
 }  // namespace coord::sim::cluster

@@ -71,7 +71,9 @@ class TermsRound {
       write.getLockRelease().setToken(hold.token);
       write.getLockRelease().initLock().setName(to_data(hold.names.back()));
     }
-    const Instant ends = now() + (breaks ? at_least(hold.delay) : Duration(0));
+    // This holder never lets go of a broken lock.
+    const Duration awaited = host_.truth().is_finished ? kTermsTtl : Duration(0);
+    const Instant ends = now() + (breaks ? at_least(awaited + hold.delay) : Duration(0));
     hold.lasts_until = std::min(hold.lasts_until, ends);
     auto ending = send(kj::mv(request));
     const auto ended = co_await kj::mv(ending);

@@ -134,7 +134,8 @@ class Member::Running final : public Process {
     if (host_.runs()) {
       for (const auto& observe : host_.turn_observers) observe(host_);
     }
-    host_.truth_.has_risen |= member->state().level() == service::kFeatureLevel;
+    host_.truth_.has_risen |= member->state().level() >= service::kServingLevel;
+    host_.truth_.is_finished |= member->state().level() == service::kFeatureLevel;
     const std::uint64_t all_slices = member->watches().stats().further_slices;
     const std::uint64_t slices = all_slices - std::exchange(further_slices_, all_slices);
     for (const auto& [table, what] : kMetered) {

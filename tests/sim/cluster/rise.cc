@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/lib/handles.h"
 #include "schema/model.h"
 #include "service/replica/commands.h"
 
@@ -102,7 +103,7 @@ void Rise::leave_old_logs(std::uint16_t level,
   for (std::string& value : log.put_some(rng.below(100)))
     committed_values_.push_back(std::move(value));
   const std::size_t committed = log.entries.size();
-  // The next leader may commit or overwrite these, among them a rise that 0.8 had begun.
+  // The next leader may commit or overwrite these, among them a rise that had begun.
   log.put_some(rng.below(5));
   if (rng.chance(1, 3))
     log.raise(static_cast<std::uint16_t>(rng.between(level + 1U, service::kFeatureLevel)));
@@ -131,7 +132,7 @@ void Rise::observe(const Member& member) {
   }
   Proposals& proposals = proposals_[member.host()];
   if (proposals.last.term != node.term()) proposals = {};
-  if (member.server().state().level() < service::kFeatureLevel) {
+  if (member.server().state().level() < service::kServingLevel) {
     const raft::LogId last = node.status().last;
     // Its first entry is empty.
     if (proposals.last.index.is_zero()) proposals.last = last;
@@ -157,7 +158,7 @@ void Rise::check_proposals(const Member& member, Proposals& proposals) {
       capnp::FlatArrayMessageReader message(kj::arrayPtr(
           reinterpret_cast<const capnp::word*>(bytes.data()), bytes.size() / sizeof(capnp::word)));
       const auto command = message.getRoot<schema::Command>();
-      if (command.isRaiseLevel() && command.getRaiseLevel() == service::kFeatureLevel) continue;
+      if (command.isRaiseLevel() && command.getRaiseLevel() >= service::kServingLevel) continue;
     }
     simulation_.fail("{} proposed entry {} before it had applied the rise",
                      Member::name(member.host()), entry->id);
@@ -175,6 +176,22 @@ void Rise::finish() const {
   };
   if (exists(kAbandonedKey)) violated("an abandoned old lease has not ended");
   if (!exists(kLeasedKey)) violated("an old lease has ended early");
+}
+
+rpc::Task<void> finish_upgrade(ClientHost& host, Duration within, Nemesis& nemesis) {
+  Simulation& simulation = host.simulation();
+  co_await host.timer().afterDelay(to_kj(up_to(host.rng(), within)));
+  simulation.log_event("the operator finishes the upgrade");
+  nemesis.disturb_rise();
+  // It is refused while a member is down.
+  while (!host.truth().is_finished && !host.stopped()) {
+    const auto done = co_await answer<Result<UpgradeResult>>([&](auto handler) {
+      internal::async(host.engine(), op::FinishUpgrade{seconds(2)}, std::move(handler));
+    });
+    if (done.ok() && !host.truth().is_finished)
+      simulation.fail("the upgrade finished without a rise");
+    co_await host.timer().afterDelay(100 * kj::MILLISECONDS);
+  }
 }
 
 rpc::Task<void> read_until_risen(ClientHost& host) {

@@ -38,11 +38,13 @@ class Rise {
   const Truth& truth_;
   Nemesis& nemesis_;
   std::vector<std::string> committed_values_;
-  std::map<Host, Proposals> proposals_;  // of leaders below the newest level
+  std::map<Host, Proposals> proposals_;  // of leaders that do not serve yet
   Term disturbed_;                       // the last term in which a fault was due
   int faults_left_ = 3;
 };
 
+// Finishes the upgrade at a random moment, sometimes with a fault just after the request.
+rpc::Task<void> finish_upgrade(ClientHost& host, Duration within, Nemesis& nemesis);
 // Keeps a linearizable read waiting until the rise. None may succeed before it.
 rpc::Task<void> read_until_risen(ClientHost& host);
 

@@ -76,6 +76,10 @@ class World {
     }
     for (Host i = 0; i < swarm_.clients; ++i) add_client(next_client_++);
     if (swarm_.change_every + swarm_.transfer_every > Duration(0)) add_operator();
+    if (swarm_.old_level > 0) {
+      ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
+      client.begin(finish_upgrade(client, simulation_.plan.with_faults, nemesis_));
+    }
     if (swarm_.large) {
       ClientHost& client = make_client(next_client_++);
       client.begin(use_large_requests(client));
@@ -108,6 +112,7 @@ class World {
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
     expect_progress();
+    expect_upgrade_to_finish();
     if (std::ranges::none_of(members_, &Member::damage_found)) group_.expect_loans();
     group_.recover();
     if (swarm_.shards > 0) group_.expect_balance();
@@ -336,6 +341,14 @@ class World {
       }
       violated("a client makes no progress in the healed cluster");
     }
+  }
+
+  void expect_upgrade_to_finish() {
+    // A member that stays down, after damage or a change of members, rightly prevents it.
+    if (!std::ranges::all_of(members_, &Member::runs)) return;
+    const Instant latest = simulation_.now() + simulation_.plan.with_faults + seconds(20);
+    if (!simulation_.run_until(latest, [&] { return truth_.is_finished; }))
+      violated("the upgrade does not finish in the healed cluster");
   }
 
   void expect_agreement() {

@@ -43,8 +43,9 @@ class Truth {
 
   // Zero until the first start has settled it.
   ClusterId cluster;
-  // A member has applied the rise to the newest feature level.
+  // A member has applied the rise to the level at which it serves, and to the newest one.
   bool has_risen = false;
+  bool is_finished = false;
   // Access control has been turned on, and that was acknowledged.
   bool access_control = false;
   // The highest revision to which a member has compacted.

@@ -129,6 +129,24 @@ class SecuredCluster(unittest.TestCase):
         return {"Authorization": f"Bearer {answer['token']}"}
 
 
+class Eviction(SecuredCluster):
+    def test_shard_of_a_worker_with_an_id_waits_for_its_work_and_not_for_its_return(self):
+        def join(user, terms=""):
+            session = self.call("POST", "/v1/sessions?ttl=10m", user=user)["id"]
+            self.call("POST", f"/v1/groups/shared/g?session={session}&shards=1{terms}", user=user)
+            return session
+
+        def shard():
+            [found] = self.call("GET", "/v1/groups/shared/g")["shards"]
+            return found["session"], found["stopping"], found["worker_id"]
+        owner = self.login("owner")
+        evicted, other = join(owner, "&id=w&return_within=1h"), join(self.login("stranger"))
+        self.assertEqual(self.call("POST", "/v1/users/owner/evict"), {"leases": 1, "shards": 1})
+        self.assertEqual(shard(), (None, True, None))
+        self.assertEqual(self.member.served("DELETE", f"/v1/sessions/{evicted}", None, owner).status, 404)
+        self.assertEqual(shard(), (other, False, None))
+
+
 class Routes(SecuredCluster):
     size = 3
 

@@ -246,6 +246,46 @@ class Keys(Case):
         call("POST", "/v1/txn", add, {"If-Match": '"1"'}, 400)
         self.assertEqual(call("GET", "/v1/kv/once").body, b"2")
 
+    def test_idempotency_key_of_another_request_is_refused(self):
+        owner, numbers = session(), itertools.count(1)
+        lock, job = f"/v1/locks/reused?session={owner}", f"/v1/jobs/reused-job?session={owner}"
+        call("PUT", "/v1/kv/reused/c", "")
+        tags = {"If-Match": f'"1", "{call("GET", "/v1/kv/reused/c").headers["ETag"].strip(chr(34))}"'}
+        put = {"op": "put", "key": "reused/t", "value": "1"}
+        for first, retry, other in [
+                (("PUT", "/v1/kv/reused/a", "1"), None, ("PUT", "/v1/kv/reused/b", "1")),
+                (("PUT", "/v1/kv/reused/a", "1"), None, ("PUT", "/v1/kv/reused/a", "2")),
+                (("PUT", "/v1/kv/reused/c", "1", tags), None, ("PUT", "/v1/kv/reused/c", "2", tags)),
+                (("POST", "/v1/txn", {"then": [put]}), ("POST", "/v1/txn", {"then": [dict(reversed(put.items()))]}),
+                 ("POST", "/v1/txn", {"then": [{**put, "key": "reused/b"}]})),
+                (("POST", lock, None), ("POST", lock + "&wait=5s&keep_place", None),
+                 ("POST", lock.replace("reused", "free"), None)),
+                (("POST", job + "&id=1", None), ("POST", job + "&id=1&wait=5s&elapsed=3s&resume=1", None),
+                 ("POST", job + "&id=2", None))]:
+            number = {"Idempotency-Key": f"{owner}/{next(numbers)}"}
+
+            def send(method, target, body, headers={}, member=cluster.members[0]):
+                response = member.request(method, target, body, {**headers, **number})
+                return response.status, response.json()
+            with self.subTest(other):
+                answer = send(*first)
+                self.assertEqual(answer[0], 200)
+                self.assertEqual(send(*other)[0], 422)
+                self.assertEqual(send(*retry or first, member=cluster.members[1]), answer)
+        call("GET", "/v1/kv/reused/b", status=404)
+        call("GET", "/v1/locks/free", status=404)
+
+    def test_killed_session_is_awaited_until_it_lets_go(self):
+        for name, ending in ("closes", ""), ("skipped", "?kill&skip_delay"):
+            holder, waiter = session(), session()
+            call("POST", f"/v1/locks/{name}?session={holder}")
+            call("DELETE", f"/v1/sessions/{holder}?kill")
+            blocked = call("POST", f"/v1/locks/{name}?session={waiter}&keep_place", status=202)["blocked_by"]
+            self.assertEqual([(each["session"], each["stopping"]) for each in blocked[0]["delayed"]], [(holder, True)])
+            call("DELETE", f"/v1/sessions/{holder}{ending}", status=200 if ending else 404)
+            self.assertEqual([each["session"] for each in call("GET", f"/v1/locks/{name}")["holders"]], [waiter])
+        call("DELETE", f"/v1/sessions/{waiter}?skip_delay", status=400)
+
     def test_mistakes_are_named_and_change_nothing(self):
         call("PUT", "/v1/kv/full/one", "")
         for method, target, body, status, hint in [
@@ -428,7 +468,7 @@ class Locks(Case):
             return [(each["id"], each["lost_at"] > token, "queued" in each) for each in renewed]
         eventually("the follower knows", lambda: renew() == [(holder, False, False), (waiter, False, True)])
         eventually("also alone", lambda: call("POST", f"/v1/sessions/{waiter}/renew").get("queued"))
-        call("DELETE", f"/v1/locks/many?break&token={token}")
+        call("DELETE", f"/v1/locks/many?break&token={token}&skip_delay")
         self.assertEqual(renew(), [(holder, True, False), (waiter, False, False)])
         for ids in "", "1,", "x", ",".join("1" * 257):
             call("POST", "/v1/renew", {"ids": ids}, status=400)
@@ -643,7 +683,7 @@ class Operations(Case):
         call("PUT", "/v1/log-level?level=info")
 
     def test_upgrade(self):
-        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.8")
+        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.10")
 
     def test_events(self):
         self.assertIn("leader", [event["kind"] for event in call("GET", "/v1/events?since=1h")["events"]])

@@ -15,10 +15,10 @@ coord_test(integration_test
                    disk/disks_test.cc exactly_once_test.cc disk/full_disk_test.cc security/hostile_test.cc
                    membership/identity_test.cc load/large_requests_test.cc load/limits_test.cc lock_test.cc
                    membership/membership_test.cc membership/partition_test.cc disk/slow_disk_test.cc
-                   services_test.cc membership/start_test.cc disk/upgrade_test.cc
+                   services_test.cc membership/start_test.cc disk/upgrade_test.cc load/job_ids_test.cc
            DEPS integration_load LABELS integration slow
            ALONE ^Hostile.TwentyThousand ^Hostile.AValidExchange
-           TIMING ^BusyPoll ^LargeRequests ^SlowDisk Partition Membership.*Writes WithinASecond
+           TIMING ^BusyPoll ^JobIds ^LargeRequests ^SlowDisk Partition Membership.*Writes WithinASecond
                   HolderKeepsItsLock)
 add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_disk)
 target_compile_definitions(integration_test PRIVATE
@@ -71,6 +71,7 @@ coord_python_test(LostHolds.AreSummarizedEnMasse lost_holds_test.py Masses TIMIN
 coord_python_test(Settings.ChangeLive load/settings_test.py)
 coord_python_test(Settings.AreCheckedAndKept load/settings_test.py FIRST_TIER)
 coord_python_test(Upgrade.RaisesTheLevelByItself membership/upgrade_test.py FIRST_TIER)
+coord_python_test(Upgrade.FinishesOnASlowDisk membership/upgrade_test.py)
 coord_python_test(LostLock.IsExplainedByThePage lost_lock_test.py FourLosses)
 coord_python_test(LockHistory.HasEachHoldAndGuessesNoCause lost_lock_test.py OneMember)
 coord_python_test(Jobs.AreRemembered job_memory_test.py)

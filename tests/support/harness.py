@@ -31,6 +31,7 @@ SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 SANITIZED = "COORD_TEST_SANITIZED" in os.environ  # by .ci/sanitized: members are several times as slow and large
 STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
 FOUNDING = "found-before = 2200-01-01T00:00:00Z\n"  # the line with which a cluster file may found a cluster
+FROM_FILE = "COORD_TEST_FROM_FILE" in os.environ  # clusters have such a file, and so revisions from the clock
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
 
@@ -154,7 +155,6 @@ class Member:
 
     def start(self, *flags: str) -> None:
         """With these flags instead of its usual ones, if there are any."""
-        # Not a flag, which the previous release would refuse.
         environment = ENVIRONMENT | self.environment | ({"COORD_INSECURE": "true"} if self.insecure else {})
         with self.log_file.open("ab") as log:
             self.process = subprocess.Popen([*self.wrapper, *self.command(), *(flags or self.flags)], stdout=log,
@@ -279,11 +279,16 @@ class Cluster(Group):
     members: list[Member]
     member_type = Member
 
-    def __init__(self, size: int = 3, flags: Sequence[str] = (), parent: Path | None = None) -> None:
+    def __init__(self, size: int = 3, flags: Sequence[str] = (), parent: Path | None = None,
+                 from_file: bool = FROM_FILE) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="coord-test-", dir=parent))
         super().__init__([self.member_type(f"n{number}", self.directory) for number in range(1, size + 1)])
+        founding = ["--initial-cluster", self.member_list]
+        if from_file:
+            founding = ["--cluster-file", str(self.directory / "cluster.conf")]
+            Path(founding[1]).write_text(f"{FOUNDING}members = {self.member_list}\n")
         for member in self.members:
-            member.flags = ["--initial-cluster", self.member_list, *flags]
+            member.flags = [*founding, *flags]
 
     def __enter__(self: C) -> C:
         try:

@@ -17,10 +17,13 @@ def run_coord(config: str) -> None:
     jaas = Path(config).with_name("jaas.conf")
     if jaas.exists() and jaas.read_text():
         os.environ["COORD_ZOOKEEPER_JAAS_FILE"] = str(jaas)
+    cluster_file = data / "cluster.conf"  # so that the zxids come from the clock
+    members = ",".join(f"{key}={address}" for key, address in sorted(peers.items()))
+    cluster_file.write_text(f"found-before = 2200-01-01T00:00:00Z\nmembers = {members}\n")
     coordd = os.path.join(os.environ["COORD_BIN"], "coordd")
     os.execv(coordd, [coordd, "--name", name, "--data-dir", str(data / "coord"), "--busy-poll-us=0",
                       "--listen-client", f"127.0.0.1:{settings['clientPort']}", "--listen-peer", peers[name],
-                      "--initial-cluster", ",".join(f"{key}={address}" for key, address in sorted(peers.items()))])
+                      "--cluster-file", str(cluster_file)])
 
 
 if __name__ == "__main__":

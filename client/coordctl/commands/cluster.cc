@@ -12,6 +12,7 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/model.h"
 
 namespace coord::ctl {
 
@@ -39,6 +40,7 @@ JsonWriter json_of_member(const MemberStatus& status) {
   json.number("disk_reserve_bytes", status.disk_reserve_bytes);
   json.boolean("draining", status.draining);
   json.bytes("oldest_version", status.oldest_version);
+  json.number("feature_level_known", status.feature_level_known);
   json.objects("quotas", status.quotas, write_quota).array("warnings");
   for (const std::string& warning : status.warnings) json.bytes(JsonWriter::kItem, warning);
   return json.end_array();
@@ -170,6 +172,22 @@ void print_quotas(const Printer& out, const StatusReplies& answers, bool all) {
   print_table(out, rows);
 }
 
+void note_upgrade(const Printer& out, const StatusReplies& answers) {
+  bool is_unfinished = false;
+  for (const auto& [id, status] : answers.statuses) {
+    is_unfinished = is_unfinished || (status.feature_level >= service::kServingLevel &&
+                                      status.feature_level < status.feature_level_known);
+    // It reports the same level as 0.9, so the members cannot tell.
+    if (!status.version.starts_with("0.8.")) continue;
+    out.note(fmt::format("{} runs version {}, which must not run beside this one: upgrade it",
+                         display_name(status.info), escape(status.version)));
+  }
+  if (!is_unfinished) return;
+  out.note(
+      "the upgrade is not finished, so some rules are still those of the previous version: once "
+      "every member runs the new one, run coordctl upgrade finish");
+}
+
 // The members whose free disk space is less than twice the reserve.
 std::vector<MemberStatus> low_on_disk(const StatusReplies& answers) {
   std::vector<MemberStatus> found;
@@ -292,6 +310,7 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
     }
   }
   note_outages(context.out(), members, progress);
+  note_upgrade(context.out(), answers);
   const std::string trouble =
       progress ? tolerance_text(find_fault_tolerance(context, members, *progress))
                : fmt::format("the cluster is unavailable: {}", reason_without_leader(context));

@@ -242,6 +242,19 @@ groups:
           summary: "{{ $labels.job }}: the job {{ $labels.name }} is marked {{ $labels.trouble }}"
           description: "`coordctl job show` lists its runs. `coordctl job forget` removes a job that is no longer needed."
 
+  - name: coord-upgrades
+    rules:
+      # Looks back, so that a restart of the members or of Prometheus does not start the week again.
+      - alert: CoordUpgradeUnfinished
+        expr: >-
+          max by (job) (coord_feature_level) < max by (job) (coord_feature_level_supported)
+          and on (job) max by (job) (last_over_time(coord_feature_level_supported[1d] offset 7d)) > max by (job) (coord_feature_level)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the upgrade began a week ago, and is not finished"
+          description: Upgrade every member, and run `coordctl upgrade finish`. Until then some rules are those of the previous version.
+
   - name: coord-backups
     rules:
       # For daily backups. The newest value counts, because a member may be behind.

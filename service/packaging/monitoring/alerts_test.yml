@@ -236,6 +236,25 @@ tests:
           - {value: 1, labels: '{alertname="CoordBackupOld",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordNeverBackedUp",job="never"}'}
 
+  - name: upgrades that stay unfinished
+    interval: 5m
+    input_series:
+      # All begin after an hour. "finished" ends after a day, and "back" returns to the old version.
+      - {series: 'coord_feature_level{job="open",instance="a"}', values: 9x2100}
+      - {series: 'coord_feature_level_supported{job="open",instance="a"}', values: 9x11 10x1000 _x20 10x1070}
+      - {series: 'coord_feature_level{job="finished",instance="a"}', values: 9x299 10x1800}
+      - {series: 'coord_feature_level_supported{job="finished",instance="a"}', values: 9x11 10x2088}
+      - {series: 'coord_feature_level{job="back",instance="a"}', values: 9x2100}
+      - {series: 'coord_feature_level_supported{job="back",instance="a"}', values: 9x11 10x300 9x1787}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 168h
+        exp_samples: []
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 170h
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordUpgradeUnfinished",job="open"}'}
+
   - name: archives with a gap, or without a start
     interval: 1m
     input_series:

@@ -127,7 +127,7 @@ TEST_F(GroupCalls, Wait_Ends_WhenAShardReturnsWithAnotherToken) {
   const std::uint64_t token = current(1).getAssignment().getShards()[0].getToken();
   EXPECT_EQ(worker_.write(put_guarded_by_first(token)), "ok");
   auto waiting = await_change(1);
-  ASSERT_EQ(worker_.write(break_first(token)), "ok");
+  ASSERT_EQ(worker_.write(commands::skipping_delay(break_first(token))), "ok");
   EXPECT_EQ(woken(waiting), "1 owned, 0 wanted");
   EXPECT_EQ(worker_.write(put_guarded_by_first(token)), "staleToken");
 }

@@ -66,7 +66,7 @@ TEST_F(PastHolds, LossThatIsForgotten_IsNotCalledARelease) {
     std::vector<commands::WriteFill> writes;
     for (; writes.size() < 128; revision += 2, bytes += 2 * text.size()) {
       writes.push_back(commands::acquire(busy, 2));
-      writes.push_back(commands::break_hold(busy, revision + 1));
+      writes.push_back(commands::skipping_delay(commands::break_hold(busy, revision + 1)));
     }
     cluster_.wait(send_writes(cluster_.leader().kv(), writes));
   }

@@ -14,7 +14,7 @@
 
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 #include "client/lib/routing/login_file.h"
 #include "raft/base/encoding.h"
 

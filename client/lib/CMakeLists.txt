@@ -9,7 +9,7 @@ coord_library(coord SOURCES
   routing/directory_logins.cc
   engine.cc
   handles.cc
-  implied_guards.cc
+  holds/implied_guards.cc
   live_watch.cc
   locks.cc
   loops/group.cc
@@ -27,7 +27,7 @@ coord_library(coord SOURCES
   write_codec.cc
   writes.cc
   COLD
-  deadline_watchdog.cc
+  holds/deadline_watchdog.cc
   routing/directory_cluster_check.cc
   routing/directory_discovery.cc
   routing/directory_redial.cc

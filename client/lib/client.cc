@@ -2,7 +2,7 @@
 #include "coord/client.h"
 
 #include "client/lib/handles.h"
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 
 namespace coord {
 namespace {

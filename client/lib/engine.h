@@ -13,7 +13,7 @@
 #include <thread>
 
 #include "client/lib/core.h"
-#include "client/lib/deadline_watchdog.h"
+#include "client/lib/holds/deadline_watchdog.h"
 #include "client/lib/job.h"
 #include "coord/client.h"
 #include "schema/rpc/loop.h"

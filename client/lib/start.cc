@@ -1,7 +1,7 @@
 // internal::start(): wraps each operation in a Job and submits it to the Engine.
 #include "client/lib/engine.h"
 #include "client/lib/handles.h"
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/routing/environment.h"
 #include "client/lib/typed_request.h"

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "client/lib/handles.h"
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 #include "client/lib/loops/failures.h"
 #include "coord/client.h"
 

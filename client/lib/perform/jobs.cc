@@ -5,7 +5,7 @@
 #include <iterator>
 
 #include "client/lib/handles.h"
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/routing/convert.h"
 #include "coord/client.h"

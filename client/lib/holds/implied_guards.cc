@@ -1,4 +1,4 @@
-#include "client/lib/implied_guards.h"
+#include "client/lib/holds/implied_guards.h"
 
 #include <algorithm>
 #include <ranges>

@@ -1,4 +1,4 @@
-#include "client/lib/deadline_watchdog.h"
+#include "client/lib/holds/deadline_watchdog.h"
 
 #include <algorithm>
 #include <system_error>

@@ -24,8 +24,8 @@ SHORT: dict[str, Runs] = {
         ("bank", ["pause", "one-way", "upgrade"]),
         ("watch", ["partition", "kill", "transfer"]),
         ("lock", ["pause", "partition", "clock-jump"]),
-        ("election", ["transfer", "one-way", "members"]),
-        ("group", MAIN_NEMESES),
+        ("election", ["transfer", "one-way", "members", "break"]),
+        ("group", [*MAIN_NEMESES, "break"]),
         ("lease", ["kill", "outage", "clock-drift", "slow"]),
         ("exactly-once", ["kill", "full", "partition", "empty"]),
     ],
@@ -41,21 +41,24 @@ SHORT: dict[str, Runs] = {
 }
 
 
-def fits(workload: str, nemesis: str) -> bool:
-    """Older members have no groups, and only a group's judges allow for clients that stop."""
-    return nemesis != "upgrade" if workload == "group" else nemesis not in CLIENT_NEMESES
+def fits(protocol: str, workload: str, nemesis: str) -> bool:
+    """Only Coord's own holds can be broken, and only a group's judges allow for clients that stop."""
+    if nemesis == "break":
+        return workload in ("lock", "election", "group") and protocol not in ("etcd", "zookeeper")
+    return workload == "group" or nemesis not in CLIENT_NEMESES
 
 
 def short(protocol: str) -> tuple[Runs, int]:
     """The runs, and the seconds of each."""
     runs = SHORT.get(protocol) or [(workload, MAIN_NEMESES) for workload in PROTOCOLS[protocol]]
     if "group" in PROTOCOLS[protocol]:
-        runs = [*runs, ("group", [*CLIENT_NEMESES, "partition"])]
+        runs = [*runs, ("group", [*CLIENT_NEMESES, "partition"]), ("lock", ["break", "partition"])]
     return runs, 50 if protocol == "coord" else 30
 
 
-def night(workloads: list[str], nemeses: list[str]) -> Runs:
-    return [(workload, [nemesis]) for nemesis in nemeses for workload in workloads if fits(workload, nemesis)]
+def night(protocol: str, nemeses: list[str]) -> Runs:
+    return [(workload, [nemesis]) for nemesis in nemeses for workload in PROTOCOLS[protocol]
+            if fits(protocol, workload, nemesis)]
 
 
 def run(runs: Runs, left_out: dict[str, str], seconds: int, output: Path, arguments: list[str]) -> int:

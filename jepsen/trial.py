@@ -86,7 +86,7 @@ class Trial:
                 member.wait()
         history = parse(line for file in sorted(self.output.glob("*.history"))
                         for line in open(file, encoding="utf-8"))
-        history.client_stops = clients.stops
+        history.client_stops, history.breaks = clients.stops, world.breaks
         return self.judge(history, schedule.faults, begin, healed)
 
     def build(self) -> tuple[Cluster, Network]:

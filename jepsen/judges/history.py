@@ -53,6 +53,15 @@ class Finding:
     undecided: bool = False
 
 
+@dataclass
+class Break:
+    """An operator's break of a hold, or kill of a session. `end` is infinite if the outcome is unknown."""
+
+    begin: float
+    end: float
+    hold: tuple[str, int] | None = None  # the name and token of a lock or election; None: it may be any
+
+
 class History:
     def __init__(self, operations: Iterable[Operation]) -> None:
         self.operations = sorted(operations, key=lambda operation: operation.start)
@@ -60,6 +69,7 @@ class History:
         self.outages: list[tuple[float, float]] = []
         # Which client process did not run, from when to when, in order. A killed one never runs again.
         self.client_stops: list[tuple[str, float, float]] = []
+        self.breaks: list[Break] = []
 
     def named(self, *names: str) -> Iterator[Operation]:
         return (operation for operation in self.operations if operation.name in names)

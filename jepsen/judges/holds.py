@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
+from collections.abc import Sequence
 
-from judges.history import Finding, History, Operation, check_order
+from judges.history import Break, Finding, History, Operation, check_order
+
+# Seconds after a hold last counted as held within which neither an expiry nor the end of a break's wait can pass it on.
+# That is a sixth of the clients' TTL of 3 s, less what a fast clock takes.
+MARGIN = 0.3
 
 
 def judge(history: History) -> list[Finding]:
@@ -15,14 +20,16 @@ def judge(history: History) -> list[Finding]:
     for operation in history.named("write"):  # the resource that a lock guards is a key of its name
         for key in operation.call["put"]:
             by_name[key].append(operation)
-    return [finding for name, operations in sorted(by_name.items()) for finding in Holds(name, operations).judge()]
+    return [finding for name, operations in sorted(by_name.items())
+            for finding in Holds(name, operations, history.breaks).judge()]
 
 
 class Holds:
     """Everything that was done with one lock, or in one election."""
 
-    def __init__(self, name: str, operations: list[Operation]) -> None:
+    def __init__(self, name: str, operations: list[Operation], breaks: Sequence[Break] = ()) -> None:
         self.name = name
+        self.breaks = breaks
         self.findings: list[Finding] = []
         self.attempts = [operation for operation in operations if operation.name == "lock"]
         self.leaders = [operation for operation in operations if operation.name == "leader" and operation.ok]
@@ -49,6 +56,7 @@ class Holds:
             "token")
         self.judge_exclusion()
         self.judge_guards()
+        self.judge_breaks()
         self.judge_lost_keys()
         for leader in self.leaders:
             if leader.answer["token"] is None:
@@ -64,14 +72,26 @@ class Holds:
         release = self.releases.get(token)
         return float(release.call["held_until"]) / 1e9 if release is not None else 0.0
 
+    def breaks_of(self, token: int) -> list[Break]:
+        """Those that may have ended this hold."""
+        return [each for each in self.breaks if each.hold in (None, (self.name, token))
+                and self.grants[token].start < each.end]
+
+    def worked_until(self, token: int) -> float:
+        """A broken holder works on until it lets go, also after it has learned of the loss."""
+        release = self.releases.get(token)
+        if release is not None and any(each.begin < release.start for each in self.breaks_of(token)):
+            return min(release.start, self.held_until(token) + MARGIN)
+        return self.held_until(token)
+
     def judge_exclusion(self) -> None:
         previous: tuple[float, Operation] | None = None  # who held longest so far, and until when
         for token, grant in sorted(self.grants.items(), key=lambda entry: entry[1].answered):
             if previous is not None and grant.answered < previous[0]:
                 self.report(f"{grant.id} got it with token {token}, and {previous[1].id} still held it "
                             f"{previous[0] - grant.answered:.3f} s later", previous[1], grant)
-            if previous is None or self.held_until(token) > previous[0]:
-                previous = self.held_until(token), grant
+            if previous is None or self.worked_until(token) > previous[0]:
+                previous = self.worked_until(token), grant
 
     def judge_guards(self) -> None:
         """No guarded write has a revision beyond the next grant's.
@@ -89,6 +109,13 @@ class Holds:
             release = self.releases.get(token)
             if release is not None and release.ok and release.answered < write.start:
                 self.report(f"{write.id} wrote with token {token}, which had been released", release, write)
+
+    def judge_breaks(self) -> None:
+        """A break ends the token at once, although the next holder waits."""
+        ended = {each.hold: each.end for each in reversed(self.breaks)}
+        for write in self.writes:
+            if ended.get((self.name, write.call["guard"]), write.start) < write.start:
+                self.report(f"{write.id} wrote with token {write.call['guard']}, which had been broken", write)
 
     def judge_lost_keys(self) -> None:
         """An etcd client renews its lease and then reads its key in the queue, which only an expiry may delete."""
@@ -147,5 +174,6 @@ class Holds:
 
     def judge_vacancy(self, leader: Operation) -> None:
         for token, grant in self.grants.items():
-            if grant.answered < leader.start and leader.answered < self.held_until(token):
+            if (grant.answered < leader.start and leader.answered < self.held_until(token)
+                    and all(leader.answered < each.begin for each in self.breaks_of(token))):
                 self.report(f"{leader.id} saw that nobody leads, while {grant.id} did", grant, leader)

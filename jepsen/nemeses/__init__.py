@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Callable
 
+from nemeses.breaks import Breaks
 from nemeses.changes import Membership, Transfer
 from nemeses.clocks import Drift, Jump
 from nemeses.disks import Damage, Full, Power, Slow
@@ -30,5 +31,6 @@ NEMESES: dict[str, Callable[[], Nemesis]] = {
     "members": Membership,
     "transfer": Transfer,
     "upgrade": Upgrade,
+    "break": Breaks,
     **CLIENT_NEMESES,
 }

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
+from judges.history import Break
 from world.clients import Clients
 from world.members import Cluster, Member
 from world.network import Network
@@ -19,6 +20,7 @@ class World:
     random: Random
     new_binaries: Path
     clients: Clients
+    breaks: list[Break] = field(default_factory=list)  # for the judges
 
     def some(self, most: int | None = None) -> list[Member]:
         """Between one and `most` members: one, a majority, all."""

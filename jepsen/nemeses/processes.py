@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 
+from harness import wait_until
 from nemeses.nemesis import Nemesis, World, names
 from world.clients import Clients
 from world.members import Member
@@ -81,7 +82,11 @@ class KillClients(PauseClients):
 
 
 class Upgrade(Nemesis):
-    """Restarts one to three more members with the new version, one at a time, the leader last."""
+    """Restarts one to three more members with the new version, one at a time, the leader last.
+    After the last member it finishes the upgrade."""
+
+    def __init__(self) -> None:
+        self.finished = False
 
     def inject(self, world: World) -> str:
         leader = world.cluster.leader()
@@ -91,7 +96,13 @@ class Upgrade(Nemesis):
             member.stop()
             member.binaries = world.new_binaries
             member.start()
-        return f"upgraded {names(old)}" if old else ""
+        done = [f"upgraded {names(old)}"] if old else []
+        if not self.finished and all(member.binaries == world.new_binaries for member in world.cluster.members):
+            if not wait_until(lambda: world.cluster.attempt("upgrade", "finish").returncode == 0, 30):
+                raise RuntimeError("the upgrade could not be finished within 30 s")
+            self.finished = True
+            done.append("finished the upgrade")
+        return ", and ".join(done)
 
     def undo(self, world: World) -> None:
         pass

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "jepsen"), str(ROOT / "tests/support")]
 
 from judges import counters, groups, holds, keys, leases, outcomes, watches  # noqa: E402
-from judges.history import Finding, History, Operation, parse  # noqa: E402
+from judges.history import Break, Finding, History, Operation, parse  # noqa: E402
 from workloads import WORKLOADS  # noqa: E402
 
 Json = dict[str, Any]
@@ -252,6 +252,38 @@ class Holds(Judged):
 
     def test_two_holders(self) -> None:
         self.rejects("still held it", self.grant(1, 2, 10), self.release(8, 9, 10, 7), self.grant(1, 5, 20))
+
+    @staticmethod
+    def judged_after(broken: Break, *operations: Operation) -> str:
+        history = History(operations)
+        history.breaks = [broken]
+        return "\n".join(finding.text for finding in holds.judge(history))
+
+    def test_successor_of_a_broken_holder(self) -> None:
+        for hold in ("k", 10), None:  # a break, and a kill
+            def judged(lets_go: float, successor: float) -> str:
+                return self.judged_after(Break(3, 3.1, hold), self.grant(1, 2, 10), self.release(lets_go, 9, 10, 4),
+                                         self.grant(1, successor, 20))
+            self.assertIn("still held it", judged(lets_go=4.2, successor=3.5))
+            self.assertIn("still held it", judged(lets_go=4.2, successor=4.1))
+            self.assertEqual(judged(lets_go=4.2, successor=4.25), "")
+            self.assertEqual(judged(lets_go=8, successor=4.5), "")  # it hangs beyond its TTL
+
+    def test_write_with_a_broken_token(self) -> None:
+        def judged(broken: Break) -> str:
+            return self.judged_after(broken, self.grant(1, 2, 10), put(4, 5, "a", 12, guard=10))
+        self.assertIn("had been broken", judged(Break(3, 3.9, ("k", 10))))
+        for broken in Break(3, 4.1, ("k", 10)), Break(3, 3.9, ("other", 10)), Break(3, 3.9):
+            self.assertEqual(judged(broken), "")
+
+    def test_vacancy_after_a_break(self) -> None:
+        def judged(broken: Break) -> str:
+            vacant = op("leader", 3, 3.5, {"name": "k"}, {"token": None})
+            return self.judged_after(broken, self.grant(1, 2, 10), vacant, self.release(5, 6, 10, 4))
+        for broken in Break(3.4, 3.9, ("k", 10)), Break(2, 2.1), Break(0, math.inf):
+            self.assertEqual(judged(broken), "")
+        for broken in Break(3.6, 3.9, ("k", 10)), Break(2, 2.1, ("k", 9)), Break(0, 0.9):
+            self.assertIn("nobody leads", judged(broken))
 
     def test_token_twice(self) -> None:
         self.rejects("was given to", self.grant(1, 2, 10), self.release(3, 4, 10, 2), self.grant(1, 5, 10))

@@ -15,7 +15,7 @@ from stored import Single, digest, fill, founded, pack, restore
 
 
 def make(binaries, level, target, founder=None):
-    """Writes archive.tar.xz: finished files, an unfinished one, and what that version replays from them."""
+    """Writes archive.tar.xz: finished files, an unfinished one, and what that version, or else the founder, replays."""
     with founded(binaries, level, founder) as single:
         made, moments = single.directory / "made", ["", "--rev 1", "--rev 100000", "--at 2001-01-01T00:00:00Z"]
         made.mkdir()
@@ -30,7 +30,7 @@ def make(binaries, level, target, founder=None):
                 revision = single.call("DELETE", f"kv/{name}/?prefix")["revision"]
                 eventually("the archive has the delete", lambda: replay(binaries, made, f"--rev {revision}")["keys"])
         assert list(made.glob("archive/*-*.entries")), "no file is finished"
-        pinned = {"moments": moments} | answers(binaries, made, moments)
+        pinned = {"moments": moments} | answers(founder or binaries, made, moments)
         (made / "answers.json").write_text(json.dumps(pinned, indent=1))
         pack(made, target / "archive.tar.xz")
 

@@ -86,7 +86,7 @@ def founded(binaries, level, founder):
 
 
 def make(binaries, level, target, founder=None):
-    """Writes data.tar.xz, with all KINDS and what that version reads from each."""
+    """Writes data.tar.xz, with all KINDS and what that version, or else the founder, reads from each."""
     with founded(binaries, level, founder) as single:
         member, made = single.member, single.directory / "made"
         fill(single, "checkpointed")
@@ -110,7 +110,7 @@ def make(binaries, level, target, founder=None):
         shutil.copytree(member.data, made / "stopped", ignore=unneeded)
         assert list(made.glob("killed/state/*.values")), "there is no value file"
 
-        answers = {kind: masked(read(binaries, level, made, kind), VARYING) for kind in KINDS}
+        answers = {kind: masked(read(founder or binaries, level, made, kind), VARYING) for kind in KINDS}
         (made / "answers.json").write_text(json.dumps(answers | {"written": written(binaries, level, made)}, indent=1))
         pack(made, target / "data.tar.xz")
 

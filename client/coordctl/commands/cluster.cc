@@ -12,7 +12,6 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
-#include "schema/model.h"
 
 namespace coord::ctl {
 
@@ -175,8 +174,8 @@ void print_quotas(const Printer& out, const StatusReplies& answers, bool all) {
 void note_upgrade(const Printer& out, const StatusReplies& answers) {
   bool is_unfinished = false;
   for (const auto& [id, status] : answers.statuses) {
-    is_unfinished = is_unfinished || (status.feature_level >= service::kServingLevel &&
-                                      status.feature_level < status.feature_level_known);
+    // From a lower level, the first leader rises by itself.
+    if (status.feature_level + 1 == status.feature_level_known) is_unfinished = true;
     // It reports the same level as 0.9, so the members cannot tell.
     if (!status.version.starts_with("0.8.")) continue;
     out.note(fmt::format("{} runs version {}, which must not run beside this one: upgrade it",

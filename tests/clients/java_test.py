@@ -34,6 +34,16 @@ class JavaClient(PackageTest):
         self.junit("ParsersTest", "KeysTest", "HoldsTest", "GuardsTest", "StopsTest", "FormsTest",
                    options=SIDE_BY_SIDE)
 
+    def test_breaks_and_a_close_inside_a_work(self):
+        self.start(Cluster(1, STEADY))
+        self.junit("BreaksTest", "CloseTest", options=SIDE_BY_SIDE)
+
+    @slow
+    def test_one_name_for_two_clusters(self):
+        self.start(Cluster(1, STEADY))
+        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
+        self.junit("TwoClustersNameTest", flags=["-Djdk.net.hosts.file=hosts"])
+
     @slow
     def test_large_responses(self):
         self.start(Cluster(1, [*STEADY, "--max-value-bytes", "8000000", "--max-request-bytes", "8388608",
@@ -61,7 +71,7 @@ class JavaClient(PackageTest):
     def test_groups_views_and_the_test_server(self):
         self.start(Cluster(1, STEADY))
         self.environment["COORDD"] = str(BIN / "coordd")
-        self.junit("GroupsTest", "ViewsTest", "TestServerTest", options=SIDE_BY_SIDE)
+        self.junit("GroupsTest", "ViewsTest", "TreeTest", "TestServerTest", options=SIDE_BY_SIDE)
 
     @slow
     def test_shards_in_trouble(self):

@@ -1,6 +1,7 @@
 package coord;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import org.junit.jupiter.api.Test;
@@ -13,6 +14,20 @@ final class BillingTest extends Support {
       billing.lock("billing/run", lock -> billing.put("billing/total", "7"));
       assertEquals("7", billing.get("billing/total").orElseThrow().value());
       fails("permissionDenied", () -> billing.get("payroll/total"));
+    }
+  }
+
+  @Test
+  void revisionsAndTokensThatStartFromTheClockKeepEveryDigit() throws Exception {
+    String key = "billing/large";
+    try (var billing = new Client(new Settings().timeout(Duration.ofSeconds(20)))) {
+      billing.lock(key, lock -> {
+        long revision = billing.put(key, "1");
+        assertTrue(lock.token() > 1L << 40 && revision > lock.token());
+        assertEquals(revision, billing.get(key).orElseThrow().modRevision());
+        billing.txn(new Txn().when(Txn.Compare.modRevision(key, "=", revision)).then(Txn.Op.put(key, "2")));
+        assertEquals("2", billing.watch(Keys.of(key), revision).next().get(0).item().value());
+      });
     }
   }
 }

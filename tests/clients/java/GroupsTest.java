@@ -289,7 +289,6 @@ final class GroupsTest extends Support {
   }
 
   private static void breakShard(Shard shard) {
-    call(new Request("DELETE", "/v1/groups/").with("name", shard.name()).with("break", true)
-        .with("shard", shard.number()).with("token", shard.token()));
+    call(breaking(shard).with("skip_delay", true));
   }
 }

@@ -83,8 +83,30 @@ final class GuardsTest extends Support {
   }
 
   @Test
-  void sharedLocksAndPermitsImplyNoGuardAndDisplaceNone() {
-    for (LockOptions options : List.of(UNAWARE.shared(), UNAWARE.permits(2))) {
+  void noWriteOfAnotherThreadFailsAcrossTheRelease() throws Exception {
+    var tasks = new ArrayList<Task>();
+    client.lock(name, lock -> {
+      for (int i = 0; i < 100; i++) tasks.add(start(() -> client.increment(name, 1)));
+    });
+    for (Task each : tasks) each.join();
+    assertEquals("100", value());
+  }
+
+  @Test
+  void aShardCanOptOut() {
+    var end = new IOException();
+    assertEquals(end, assertThrows(IOException.class, () -> client.join(name, "", 1, new Join().unguarded(), shard -> {
+      if (client.get(name).isPresent()) throw end;
+      breakLock(shard);
+      while (!shard.isStopped()) Thread.yield();
+      Thread.interrupted();
+      client.put(name, "late");
+    })));
+  }
+
+  @Test
+  void sharedLocksPermitsAndHoldsThatOptOutImplyNoGuardAndDisplaceNone() {
+    for (LockOptions options : List.of(UNAWARE.shared(), UNAWARE.permits(2), UNAWARE.unguarded())) {
       losing(() -> client.campaign(name, "", UNAWARE, leadership -> {
         losing(() -> client.lock(name, options, lock -> {
           breakLock(lock);

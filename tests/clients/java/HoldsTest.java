@@ -368,6 +368,19 @@ final class HoldsTest extends Support {
   }
 
   @Test
+  void theSessionThatASlowRivalHasOpenedIsClosed() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings().name(name).ttl(Duration.ofHours(1)))) {
+      relay.delayMillis = 2000;
+      relay.treat("POST /v1/sessions", 1, Relay.Treatment.DELAY);
+      relayed.lock(name, lock -> {
+        assertTrue(relay.count("POST /v1/sessions") > 1);
+        eventually(() -> call(new Request("GET", "/v1/sessions")).objects("sessions").stream()
+            .filter(each -> each.text("name").equals(name)).count() == 1);
+      });
+    }
+  }
+
+  @Test
   void aHolderIsShownWithItsHost() throws Exception {
     String host = Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
     client.runOnce(name, Job.id("v1"), run -> {});

@@ -77,7 +77,7 @@ final class KeysTest extends Support {
     assertFalse(expires());
     client.put(name, "5", Put.ttl(Duration.ofHours(1)));
     client.txn(new Txn().then(Op.increment(name, 1)));
-    assertFalse(expires());
+    assertTrue(expires());
   }
 
   @Test

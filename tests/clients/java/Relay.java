@@ -51,9 +51,14 @@ final class Relay implements AutoCloseable {
   volatile long delayMillis;
   /** A change closes each connection at its next request. */
   volatile String upstream = System.getenv("COORDCTL_ENDPOINTS");
-  private final ServerSocket listener = new ServerSocket(0, 100, InetAddress.getLoopbackAddress());
+  private final ServerSocket listener;
 
   Relay() throws IOException {
+    this("127.0.0.1", 0);
+  }
+
+  Relay(String ip, int port) throws IOException {
+    listener = new ServerSocket(port, 100, InetAddress.getByName(ip));
     Support.start(() -> {
       while (true) {
         Socket client = listener.accept();
@@ -63,7 +68,11 @@ final class Relay implements AutoCloseable {
   }
 
   String address() {
-    return "127.0.0.1:" + listener.getLocalPort();
+    return listener.getInetAddress().getHostAddress() + ":" + port();
+  }
+
+  int port() {
+    return listener.getLocalPort();
   }
 
   Settings settings() {

@@ -126,7 +126,14 @@ abstract class Support {
   }
 
   static void breakLock(Hold hold) {
-    call(hold.kind.lock("DELETE", hold.name()).with("break", true).with("token", hold.token()));
+    call(breaking(hold));
+  }
+
+  static Request breaking(Hold hold) {
+    Request request = hold instanceof Shard shard
+        ? new Request("DELETE", "/v1/groups/").with("name", hold.name()).with("shard", shard.number())
+        : hold.kind.lock("DELETE", hold.name());
+    return request.with("break", true).with("token", hold.token());
   }
 
   List<Json> waiters() {

@@ -7,7 +7,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.BufferedReader;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.api.parallel.Execution;
@@ -36,6 +38,32 @@ final class TestServerTest extends Support {
       long first = tokens.take();
       server.breakShard(name, 0);
       assertTrue(tokens.take() > first);
+    }
+  }
+
+  @Test
+  void afterItsBreakTheNextHolderStartsAtOnceUnlessTheHoldHasADelay() throws Exception {
+    try (var server = new TestServer()) {
+      Client own = server.client();
+      for (Duration delay : List.of(Duration.ZERO, Duration.ofMinutes(10))) {
+        String held = name + delay;
+        var started = new Semaphore(0);
+        var mayEnd = new Semaphore(0);
+        Client.Work<Hold, RuntimeException> work = hold -> {
+          started.release();
+          mayEnd.acquireUninterruptibly();
+        };
+        start(() -> own.lock(held, new LockOptions().delay(delay), work));
+        start(() -> own.join(held, "", 1, new Join().delay(delay), work::run));
+        started.acquire(2);
+        server.breakLock(held);
+        server.breakShard(held, 0);
+        assertEquals(delay.isZero(), own.tryLock(held, lock -> {}));
+        try (var router = new Client(server.settings())) {
+          assertEquals(delay.isZero(), router.group(held).ownerOf("key").isPresent());
+        }
+        mayEnd.release(10);
+      }
     }
   }
 

@@ -88,7 +88,7 @@ final class TroubleTest extends Support {
       if (runs.incrementAndGet() == 1) mayEnd.acquireUninterruptibly();
     }));
     eventually(() -> runs.get() == 1);
-    coordctl("group", "break", name, "0");
+    coordctl("group", "break", name, "0", "--skip-delay");
   }
 
   private void endTheHang() throws Exception {

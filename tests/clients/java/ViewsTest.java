@@ -1,5 +1,6 @@
 package coord;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -7,8 +8,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import coord.Relay.Treatment;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
@@ -38,6 +41,29 @@ final class ViewsTest extends Support {
       assertEquals(List.of(name + "/gone", name + "/kept"), List.copyOf(first.snapshot().items().keySet()));
       assertThrows(UnsupportedOperationException.class, () -> view.snapshot().items().clear());
     }
+  }
+
+  @Test
+  void keysThatAreNotUtf8StayApartAndNameTheirBytes() throws Exception {
+    // The last ones are a surrogate in three bytes, half a character, and the replacement character itself.
+    List<String> ends = List.of("gA==", "gQ==", "8J+SqYA=", "7bKA", "ww==", "77+9");
+    for (String each : ends) {
+      byte[] key = (name + new String(Base64.getDecoder().decode(each), ISO_8859_1)).getBytes(ISO_8859_1);
+      call(new Request("PUT", "/v1/kv/").with("key", key).body(each.getBytes(ISO_8859_1)));
+    }
+    try (View view = client.view(name)) {
+      List<KeyValue> all = view.next().changed();
+      assertEquals(Set.copyOf(ends), Set.copyOf(values(all)));
+      for (KeyValue each : all) {
+        assertEquals(each.toString(), client.get(each.key()).orElseThrow().toString());
+        assertTrue(client.cas(each.key(), each.value(), "new"));
+        assertEquals(each.key(), view.next().changed().get(0).key());
+        assertEquals(1, client.delete(Keys.of(each.key())));
+        assertEquals(each.key(), view.next().deleted().get(0).key());
+      }
+      assertEquals(List.of(), client.list(Keys.prefix(name)).items());
+    }
+    fails("invalidArgument", () -> client.get(name + "\uDCC3\uDCA9"));  // a second name for a key that is UTF-8
   }
 
   @Test

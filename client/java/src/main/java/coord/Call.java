@@ -11,6 +11,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 
 /**
  * One request, repeated until a member responds or the deadline passes.
@@ -23,6 +24,8 @@ final class Call {
 
   private record Result(Race.Flight flight, Response response, CoordException error) {}
 
+  /** Gets each success that the call does not return, because it has ended before. It must not block. */
+  Consumer<Response> onSurplus = response -> {};
   private final Cluster cluster;
   private final Request request;
   private final Lane lane;
@@ -75,6 +78,7 @@ final class Call {
       throw e.with(settled ? e.outcome() : outcome());
     } finally {
       end(false);
+      passOnSurplus();
     }
   }
 
@@ -150,7 +154,17 @@ final class Call {
   private void launch(Race.Flight flight) {
     if (newest != null) passed.add(newest.endpoint());
     newest = flight;
-    cluster.threads.run(() -> results.add(attempt(flight)));
+    cluster.threads.run(() -> {
+      results.add(attempt(flight));
+      passOnSurplus();
+    });
+  }
+
+  private synchronized void passOnSurplus() {
+    while (over && !results.isEmpty()) {
+      Response response = results.remove().response;
+      if (response != null) onSurplus.accept(response);
+    }
   }
 
   private Result attempt(Race.Flight flight) {

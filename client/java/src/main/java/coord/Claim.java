@@ -34,8 +34,8 @@ final class Claim implements AutoCloseable {
   final boolean blocksItself;
   /** Null before the first request, and once the session has been handed back. */
   Session session;
+  final Thread thread = Thread.currentThread();
   private final Cluster cluster;
-  private final Thread thread = Thread.currentThread();
   private final long maxWait;
   private final long began = Clock.now();
   /** Whether the claim may have reached the cluster. From then on it waits through any outage. */
@@ -53,10 +53,6 @@ final class Claim implements AutoCloseable {
     maxWait = blocksItself ? 0 : terms.maxWait;
     cluster = keeper.cluster;
     keeper.claims.add(this);
-  }
-
-  boolean isOnThisThread() {
-    return thread == Thread.currentThread();
   }
 
   /** Returns the final response. It has a token, unless a job's run needs no attempt. */

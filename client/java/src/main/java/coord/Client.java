@@ -305,6 +305,9 @@ public final class Client implements AutoCloseable, KotlinCalls {
    * <p>The work has the client's timeout to return, and its lock is then released. Meanwhile it can
    * write, once it has cleared its interrupt. The lock of work that takes longer is lost, and left
    * to expire. The releases have one more timeout.
+   *
+   * <p>Inside a work, it waits only for the other works. That work is stopped too, and then has the
+   * client's timeout to return. The client ends in the background after its release.
    */
   @Override
   public void close() {

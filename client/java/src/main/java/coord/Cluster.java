@@ -122,9 +122,9 @@ final class Cluster {
       endpoint.cluster = response.cluster();
       endpoint.respondedAt = Clock.now();
     }
-    // A balancer may have tied this connection to a member without a quorum. A young one stays, so
-    // that an outage costs at most one handshake a second.
-    boolean suspect = (response.status() >= 500 || !response.isFromMember())
+    // A balancer or DNS may have tied this connection to a member without a quorum or a cluster. A
+    // young one stays, so that an outage costs at most one handshake a second.
+    boolean suspect = (response.status() >= 500 || response.cluster() == null)
         && Clock.now() > connection.openedAt + 1000;
     if (suspect || response.header("connection").contains("close")) {
       connection.close();

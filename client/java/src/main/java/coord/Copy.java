@@ -2,9 +2,7 @@ package coord;
 
 import coord.View.Snapshot;
 import java.lang.ref.WeakReference;
-import java.util.Collections;
 import java.util.Map;
-import java.util.TreeMap;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
 
@@ -135,10 +133,9 @@ final class Copy {
   private Snapshot advance(Snapshot from, long wait) throws InterruptedException {
     var watch = new Watch(owner.keeper, Keys.prefix(prefix), from.revision());
     var events = watch.poll(wait, wait + owner.keeper.cluster.timeout, this::hasEnded);
-    if (events.isEmpty()) return new Snapshot(watch.revision(), from.items());
-    var items = new TreeMap<>(from.items());
-    events.forEach(each -> items.compute(each.item().key(), (key, old) -> each.deleted() ? null : each.item()));
-    return new Snapshot(watch.revision(), Collections.unmodifiableNavigableMap(items));
+    Tree items = (Tree) from.items();
+    for (Watch.Event each : events) items = items.with(each.item().key(), each.deleted() ? null : each.item());
+    return new Snapshot(watch.revision(), items);
   }
 
   /** The copies of one client. */
@@ -187,9 +184,9 @@ final class Copy {
 
     private Snapshot list(String prefix) {
       Client.Listing listing = store.list(Keys.prefix(prefix));
-      var items = new TreeMap<String, KeyValue>();
-      listing.items().forEach(each -> items.put(each.key(), each.withoutRemaining()));
-      return new Snapshot(listing.revision(), Collections.unmodifiableNavigableMap(items));
+      Tree items = Tree.EMPTY;
+      for (KeyValue each : listing.items()) items = items.with(each.key(), each.withoutRemaining());
+      return new Snapshot(listing.revision(), items);
     }
 
     private void outlast(CoordException error, String prefix, boolean proven) throws InterruptedException {

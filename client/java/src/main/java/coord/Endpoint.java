@@ -57,6 +57,14 @@ final class Endpoint {
     address = dnsName.replaceAll("\\.$", "") + ":" + port;
   }
 
+  /** Returns the same name and port, with only this IP address for ever. */
+  private Endpoint pinnedTo(InetAddress ip) {
+    var pinned = new Endpoint(address, "");
+    pinned.known = List.of(ip);
+    pinned.resolving.set(true);
+    return pinned;
+  }
+
   /** The source is for the message of an error. */
   static List<Endpoint> parseAll(String list, String source) {
     List<Endpoint> all = ITEM.matcher(list).results().map(each -> new Endpoint(each.group(), source)).toList();
@@ -85,6 +93,17 @@ final class Endpoint {
     known.forEach(each -> all.add(new InetSocketAddress(each, port)));
     Collections.shuffle(all);
     return all;
+  }
+
+  /** Returns an endpoint for each of several IP addresses, or else itself. Only a name's first lookup can block. */
+  List<Endpoint> split() {
+    try {
+      if (known.isEmpty()) resolve();
+    } catch (UnknownHostException ignored) {
+      // The next dial reports the error.
+    }
+    List<InetAddress> all = known;
+    return all.size() > 1 ? all.stream().map(this::pinnedTo).toList() : List.of(this);
   }
 
   void refresh(Threads threads) {

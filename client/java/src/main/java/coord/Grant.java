@@ -48,6 +48,7 @@ final class Grant implements Runnable {
   @Override
   public void run() {
     try {
+      worker.keeper.shardThreads.put(Thread.currentThread(), worker.claim.thread);
       while (!isStopped()) {
         Exception failure = work();
         if (failure == null) return;
@@ -57,6 +58,7 @@ final class Grant implements Runnable {
     } catch (Throwable e) {
       loop.fail(e, "the work of shard " + number);
     } finally {
+      worker.keeper.shardThreads.remove(Thread.currentThread());
       done = true;
       worker.wake();
     }

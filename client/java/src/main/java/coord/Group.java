@@ -1,7 +1,5 @@
 package coord;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
@@ -41,7 +39,7 @@ public final class Group implements AutoCloseable {
   public static int shardOf(String key, int shards) {
     if (shards < 1) throw new IllegalArgumentException("the number of shards must be positive");
     var checksum = new CRC32();
-    checksum.update(key.getBytes(UTF_8));
+    checksum.update(Keys.encode(key));
     return (int) (checksum.getValue() % shards);
   }
 

@@ -73,8 +73,8 @@ final class Holder {
     } else if (loss == null) {
       loss = release(claim.kind.lock("DELETE", claim.name).with("session", claim.session.id)
           .with("token", hold.token()).numbered(claim.session));
-    } else if (claim.terms.arguments.containsKey("delay")) {
-      sessions.abandon(claim.handBack());  // closing the session would skip the delay
+    } else if (claim.session.mustExpire(claim.terms)) {
+      sessions.abandon(claim.handBack());
     }
     if (loss != null) return new LockLostException(claim.name, loss, failure);
     return stop == null ? null

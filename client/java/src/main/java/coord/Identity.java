@@ -1,10 +1,16 @@
 package coord;
 
 import coord.CoordException.Outcome;
+import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
+import java.util.Set;
 import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
@@ -16,8 +22,8 @@ final class Identity {
   /** For how long only other clusters may respond before the addresses that are down no longer count. */
   private static final long FOREIGN_MAX = 30_000;
 
-  /** The id is null if the address has failed. */
-  private record Vote(Endpoint endpoint, String id) {}
+  /** The response of one of the endpoint's IP addresses. The id is null if that has failed. */
+  private record Vote(Endpoint endpoint, int ipCount, String id) {}
 
   private final Cluster cluster;
   private final AtomicReference<String> id = new AtomicReference<>();
@@ -37,16 +43,16 @@ final class Identity {
     return id.get();
   }
 
-  /** Compares the addresses before the first request. A single one needs only its first response. */
+  /** Compares the addresses before the first request. A single IP address needs only its first response. */
   void choose(Cluster.Route route) {
-    if (id() != null || cluster.endpoints.size() == 1) return;
     Race.Flight flight = route.flight();
-    var first = new Vote(flight.endpoint(), ask(flight, false, route.expiry()).cluster());
+    if (id() != null || cluster.endpoints.size() == 1 && flight.endpoint().split().size() == 1) return;
+    String first = ask(flight, false, route.expiry()).cluster();
     synchronized (this) {
       if (id() != null) return;
       if (flight.startedAt() <= disagreedAt) throw disagreement;
       try {
-        id.set(compare(first));
+        id.set(compare(flight.endpoint(), first));
       } catch (InterruptedException e) {
         throw CoordException.closed();
       }
@@ -80,36 +86,57 @@ final class Identity {
     return foreignSince > ownSeenAt && Clock.now() >= foreignSince + FOREIGN_MAX;
   }
 
-  /** Returns the cluster of most addresses, or else the only one that responds. */
-  private String compare(Vote first) throws InterruptedException {
-    long now = Clock.now();
-    long end = now + Math.min(SILENCE_MAX, cluster.timeout / 2);
-    BlockingQueue<Vote> votes = new LinkedBlockingQueue<>(List.of(first));
-    for (Endpoint each : cluster.endpoints) {
-      if (each != first.endpoint) cluster.threads.run(() -> votes.add(vote(new Race.Flight(each, false, now))));
-    }
-    Map<String, String> ids = new TreeMap<>();
-    int count = cluster.endpoints.size();
-    for (int i = 0; i < count; i++) {
+  /** Returns the cluster of most endpoints, or else the only one that responds. */
+  private String compare(Endpoint first, String firstId) throws InterruptedException {
+    long end = Clock.now() + Math.min(SILENCE_MAX, cluster.timeout / 2);
+    BlockingQueue<Vote> votes = new LinkedBlockingQueue<>();
+    cluster.endpoints.forEach(each -> cluster.threads.run(() -> poll(each, each == first ? firstId : null, votes)));
+    Map<String, Set<String>> ids = new TreeMap<>(Map.of(first.address, new TreeSet<>(Set.of(firstId))));
+    var arrived = new ArrayList<Vote>();
+    // Those of whose IP addresses most have responded, or none is left to wait for.
+    var settled = new HashSet<Endpoint>();
+    while (settled.size() < cluster.endpoints.size() && majority(ids, settled) == null) {
       Vote vote = votes.poll(end - Clock.now(), TimeUnit.MILLISECONDS);
       if (vote == null) break;
-      if (vote.id == null) continue;
-      ids.put(vote.endpoint.address, vote.id);
-      if (2 * Collections.frequency(ids.values(), vote.id) > count) return vote.id;
+      arrived.add(vote);
+      if (vote.id != null) ids.computeIfAbsent(vote.endpoint.address, address -> new TreeSet<>()).add(vote.id);
+      List<Vote> its = arrived.stream().filter(each -> each.endpoint == vote.endpoint).toList();
+      long responses = its.stream().filter(each -> each.id != null).count();
+      if (its.size() == vote.ipCount || 2 * responses > vote.ipCount) settled.add(vote.endpoint);
     }
-    if (ids.values().stream().allMatch(first.id::equals)) return first.id;
+    String chosen = ids.values().stream().allMatch(Set.of(firstId)::equals) ? firstId
+        : majority(ids, cluster.endpoints);
+    if (chosen != null) return chosen;
     disagreedAt = Clock.now();
     disagreement = new CoordException("wrongCluster", "the endpoints belong to different clusters "
         + ids + ": check them, and the members' --initial-cluster");
     throw disagreement;
   }
 
-  /** Its connection stays open as the spare for renewals. */
-  private Vote vote(Race.Flight flight) {
+  /** Returns null if there is none. A name counts once, and not at all if it leads to two clusters. */
+  private String majority(Map<String, Set<String>> ids, Collection<Endpoint> voters) {
+    List<String> all = voters.stream().map(each -> each.address).distinct().map(ids::get)
+        .filter(each -> each != null && each.size() == 1).flatMap(Set::stream).toList();
+    return all.stream().filter(each -> 2 * Collections.frequency(all, each) > cluster.endpoints.size())
+        .findAny().orElse(null);
+  }
+
+  /** Asks each IP address of the endpoint, unless it has only one, whose cluster is known. */
+  private void poll(Endpoint endpoint, String known, Queue<Vote> votes) {
+    List<Endpoint> all = endpoint.split();
+    all.forEach(each -> cluster.threads.run(() -> {
+      votes.add(new Vote(endpoint, all.size(), each == endpoint && known != null ? known : vote(each)));
+      if (each != endpoint) each.idle(true).forEach(Endpoint.Connection::close);
+    }));
+  }
+
+  /** Returns null if the address fails. The connection stays open as the spare for renewals. */
+  private String vote(Endpoint endpoint) {
+    long now = Clock.now();
     try {
-      return new Vote(flight.endpoint(), ask(flight, true, flight.startedAt() + cluster.timeout).cluster());
+      return ask(new Race.Flight(endpoint, false, now), true, now + cluster.timeout).cluster();
     } catch (CoordException e) {
-      return new Vote(flight.endpoint(), null);
+      return null;
     }
   }
 

@@ -27,7 +27,8 @@ record Json(Map<?, ?> fields) {
   /** Takes maps, lists, strings, byte arrays, integers and booleans. */
   static String write(Object value) {
     if (value instanceof Map<?, ?> map) {
-      return map.entrySet().stream().map(each -> write(each.getKey()) + ":" + write(each.getValue()))
+      return map.entrySet().stream()
+          .map(each -> write(each.getKey()) + ":" + write(Keys.toWire(each.getKey(), each.getValue())))
           .collect(joining(",", "{", "}"));
     }
     if (value instanceof List<?> list) {

@@ -8,7 +8,9 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Stream;
 
 /**
  * The thread that keeps all deadlines and starts the renewals, and the order of a shutdown.
@@ -27,11 +29,16 @@ final class Keeper {
   final long defaultTtl;
   /** The claims that wait, work or release. */
   final Set<Claim> claims = ConcurrentHashMap.newKeySet();
+  /** For each thread that runs a shard's work, the one that has called join. */
+  final Map<Thread, Thread> shardThreads = new ConcurrentHashMap<>();
   // The queues of claims. Renewals, waits and watches pass them by, and Store has its own.
   final Call.Lane sessionLane = new Call.Lane(16);
   final Call.Lane lockLane = new Call.Lane(16);
   final Call.Lane releaseLane = new Call.Lane(16);
   private final CountDownLatch closing = new CountDownLatch(1);
+  /** The threads that have closed the client inside a work, and those that wait for them in join. */
+  private final Set<Thread> closingWorks = ConcurrentHashMap.newKeySet();
+  private final AtomicBoolean closesInBackground = new AtomicBoolean();
   private final Thread thread;
   private volatile boolean asleep;
   private volatile long spareDueAt;
@@ -69,12 +76,14 @@ final class Keeper {
   /** Stops all work, and gives it and then the releases one timeout each. */
   void close() {
     closing.countDown();
+    if (busyThreads().anyMatch(each -> each == Thread.currentThread())) {
+      closeInsideWork();
+      return;
+    }
     boolean interrupted = Thread.interrupted();  // a pool's shutdownNow must not skip the releases
     try {
       long deadline = Clock.now() + cluster.timeout;
-      while (!claims.stream().allMatch(Claim::isOnThisThread) && Clock.now() < deadline) {
-        Thread.sleep(10);
-      }
+      while (!claims.isEmpty() && Clock.now() < deadline) Thread.sleep(10);
       sessions.trim(Clock.NEVER);
       cluster.threads.finishClosers(cluster.timeout);
     } catch (InterruptedException e) {
@@ -89,6 +98,26 @@ final class Keeper {
       interrupted = true;
     }
     if (interrupted) Thread.currentThread().interrupt();
+  }
+
+  /** Waits only for the other works. The caller's grant is released after its work, and the client ends after that. */
+  private void closeInsideWork() {
+    for (Thread each = Thread.currentThread(); each != null; each = shardThreads.get(each)) closingWorks.add(each);
+    Hold own = Nesting.current().innermost(this);
+    // Now, or else work that returns before the next tick would count as complete.
+    for (Hold each = own; each != null; each = each.outer) each.stop(CoordException.closed());
+    boolean interrupted = false;
+    long deadline = Clock.now() + cluster.timeout;
+    while (!busyThreads().allMatch(closingWorks::contains) && Clock.now() < deadline) {
+      interrupted |= Thread.interrupted();  // this work's own stop must not end the wait
+      LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+    }
+    if (closesInBackground.compareAndSet(false, true)) cluster.threads.create("close", this::close).start();
+    if (interrupted) Thread.currentThread().interrupt();
+  }
+
+  private Stream<Thread> busyThreads() {
+    return Stream.concat(claims.stream().map(each -> each.thread), shardThreads.keySet().stream());
   }
 
   private void run() {

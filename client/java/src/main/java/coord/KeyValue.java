@@ -13,9 +13,9 @@ public final class KeyValue {
     this.fields = fields;
   }
 
-  /** {@return the key, decoded as UTF-8} */
+  /** {@return the key, decoded as UTF-8} {@link Keys} says what becomes of other bytes. */
   public String key() {
-    return fields.text("key");
+    return fields.fields().get("key") instanceof String text ? text : Keys.decode(fields.bytes("key"));
   }
 
   /** {@return the value, decoded as UTF-8} */

@@ -105,7 +105,7 @@ final class Nesting {
    */
   String impliedGuard(Keeper keeper) {
     Hold hold = innermost(keeper);
-    while (hold != null && (hold instanceof Lease || !hold.terms.isExclusive())) hold = hold.outer;
+    while (hold != null && (hold instanceof Lease || !hold.terms.impliesGuard())) hold = hold.outer;
     if (hold == null) return UNGUARDED;
     if (!isLost(hold)) return hold.guard();
     throw new CoordException("staleToken", hold.describe() + ", or a hold around it, is lost");

@@ -81,9 +81,13 @@ final class Renewal implements Runnable {
     try {
       confirm(session, cluster.send(later, request).sentAt());
     } catch (CoordException e) {
-      boolean denied = e.is("permissionDenied") && e.retry == CoordException.Retry.NEVER;
-      if (!denied && !e.endedSession()) throw e;
-      session.lose(e);
+      if (e.endedSession()) {
+        session.revoke(e);
+      } else if (e.is("permissionDenied") && e.retry == CoordException.Retry.NEVER) {
+        session.lose(e);
+      } else {
+        throw e;
+      }
     }
   }
 
@@ -93,7 +97,7 @@ final class Renewal implements Runnable {
     if (hold != null && session.gainsFrom(sentAt) && !isListed(hold)) {
       // Meanwhile the hold may have been released, and its session lent to another one.
       if (session.hold() == hold) {
-        session.lose(new CoordException("lockNotHeld", "the lock was broken"));
+        session.revoke(new CoordException("lockNotHeld", "the lock was broken"));
       }
       session.renewalFailed(flight, "the lock has changed", 0);
     } else {

@@ -1,5 +1,6 @@
 package coord;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.net.URLEncoder;
@@ -32,14 +33,17 @@ final class Request {
 
   /** String.getBytes would put "?" for half a character, and so address another key. */
   static byte[] utf8(String text) {
-    if (text.codePoints().noneMatch(each -> Character.getType(each) == Character.SURROGATE)) {
-      return text.getBytes(UTF_8);
-    }
+    if (isWellFormed(text)) return text.getBytes(UTF_8);
     throw new CoordException("invalidArgument", "a string has half of a surrogate pair, which UTF-8 cannot encode");
   }
 
+  static boolean isWellFormed(String text) {
+    return text.codePoints().noneMatch(each -> Character.getType(each) == Character.SURROGATE);
+  }
+
   /** A null value is left out, and a Supplier is asked at each attempt. */
-  Request with(String name, Object value) {
+  Request with(String name, Object given) {
+    Object value = Keys.toWire(name, given);
     if (value instanceof String text) utf8(text);  // here, because the caller must get the error
     if (value != null) query.put(name, value);
     return this;
@@ -76,8 +80,9 @@ final class Request {
   String target() {
     var text = new StringJoiner("&", path + "?", "").setEmptyValue(path);
     query.forEach((name, value) -> {
-      String plain = String.valueOf(value instanceof Supplier<?> late ? late.get() : value);
-      text.add(name + "=" + URLEncoder.encode(plain, UTF_8).replace("+", "%20"));
+      byte[] bytes = value instanceof byte[] exact ? exact
+          : String.valueOf(value instanceof Supplier<?> late ? late.get() : value).getBytes(UTF_8);
+      text.add(name + "=" + URLEncoder.encode(new String(bytes, ISO_8859_1), ISO_8859_1).replace("+", "%20"));
     });
     return text.toString();
   }

@@ -18,10 +18,11 @@ final class Session {
   private String lastFailure = "no response";
   private CoordException loss;
   private Hold hold;
+  private volatile boolean revoked;
 
   Session(Cluster cluster, long askedTtl, Response opened) {
     Json reply = opened.json();
-    id = Long.toUnsignedString(Long.parseUnsignedLong(reply.text("id")));
+    id = idOf(reply);
     this.askedTtl = askedTtl;
     timers = new Timers(reply.number("ttl_ms"));
     race = new Race(cluster);
@@ -29,11 +30,19 @@ final class Session {
     deadline = newestSentAt + timers.validFor();
   }
 
+  static String idOf(Json opened) {
+    return Long.toUnsignedString(Long.parseUnsignedLong(opened.text("id")));
+  }
+
   synchronized String nextNumber() {
     return id + "/" + ++number;
   }
 
   Request closing() {
+    return closing(id);
+  }
+
+  static Request closing(String id) {
     return new Request("DELETE", "/v1/sessions/" + id);
   }
 
@@ -69,6 +78,20 @@ final class Session {
     }
     if (held != null) held.lose(cause);
     return cause;
+  }
+
+  /** Loses it because the cluster has ended the session or its grant. */
+  void revoke(CoordException cause) {
+    revoked = true;
+    lose(cause);
+  }
+
+  /**
+   * Whether closing it would skip the delay of a lost hold that the cluster still lists. After a
+   * break or a kill the delay runs anyway, and the next holder waits for the close.
+   */
+  boolean mustExpire(Terms<?> terms) {
+    return terms.arguments.containsKey("delay") && loss() != null && !revoked;
   }
 
   /** Whether its renewals are on time, so that new work would not start just before a loss. */

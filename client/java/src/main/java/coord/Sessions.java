@@ -35,9 +35,11 @@ final class Sessions {
     }
     var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("name", cluster.name)
         .with("host", HOST).with("pid", PID);
+    var call = new Call(cluster, lane, request);
+    // A rival opens a second session, whose expiry the cluster would report as a loss.
+    call.onSurplus = opened -> cluster.threads.runCloser(() -> insist(Session.closing(Session.idOf(opened.json()))));
     try {
-      Response opened = new Call(cluster, lane, request).run(deadline, closing);
-      var session = new Session(cluster, ttl, opened);
+      var session = new Session(cluster, ttl, call.run(deadline, closing));
       live.add(session);
       onOpened.run();
       return session;

@@ -16,6 +16,7 @@ public abstract class Terms<T extends Terms<T>> implements Cloneable {
   /** 0 means the client's default. */
   long ttl;
   long maxWait = Clock.NEVER;
+  boolean unguarded;
 
   Terms() {}
 
@@ -31,8 +32,15 @@ public abstract class Terms<T extends Terms<T>> implements Cloneable {
     return with("delay", duration.isZero() ? null : Clock.millis(duration) + "ms");
   }
 
-  boolean isExclusive() {
-    return !arguments.containsKey("mode") && count("permits") == 1;
+  /** Keeps this hold from guarding the writes of its work by default. An enclosing hold still does. */
+  public T unguarded() {
+    T copy = copy();
+    copy.unguarded = true;
+    return copy;
+  }
+
+  boolean impliesGuard() {
+    return !unguarded && !arguments.containsKey("mode") && count("permits") == 1;
   }
 
   /** Returns the names that a claim of this name takes. */

@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -91,7 +92,10 @@ public final class TestServer implements AutoCloseable {
     return client;
   }
 
-  /** Takes a lock or a job's attempt from its holders. They notice within a quarter of their TTL. */
+  /**
+   * Takes a lock or a job's attempt from its holders. They notice within a quarter of their TTL.
+   * The next holder starts at once, unless the hold has a delay.
+   */
   public void breakLock(String name) {
     breakHolders(Claim.Kind.LOCK, name);
   }
@@ -106,7 +110,9 @@ public final class TestServer implements AutoCloseable {
     operate((keeper, store) -> {
       KeyValue grant = store.list(Keys.of(Group.prefixOf(group) + "owner/" + number)).items().stream().findFirst()
           .orElseThrow(() -> new CoordException("lockNotFound", "nobody holds shard " + number + " of " + group));
-      store.write(new Request("DELETE", "/v1/groups/").with("name", group).with("break", true)
+      boolean skip = store.read(new Request("GET", "/v1/groups/").with("name", group)).json().objects("workers")
+          .stream().anyMatch(each -> each.text("session").equals(grant.value()) && each.number("delay_ms") == 0);
+      store.write(new Request("DELETE", "/v1/groups/").with("name", group).with("break", true).with("skip_delay", skip)
           .with("shard", number).with("token", grant.createRevision()), Nesting.UNGUARDED);
     });
   }
@@ -172,8 +178,10 @@ public final class TestServer implements AutoCloseable {
     operate((keeper, store) -> {
       List<Json> holders = store.read(kind.lock("GET", name)).json().objects("holders");
       if (holders.isEmpty()) throw new CoordException("lockNotFound", "nobody holds " + name);
-      holders.stream().map(each -> each.number("token")).distinct().forEach(token ->
-          store.write(kind.lock("DELETE", name).with("break", true).with("token", token), Nesting.UNGUARDED));
+      var delays = new TreeMap<Long, Long>();
+      holders.forEach(each -> delays.put(each.number("token"), each.number("delay_ms")));
+      delays.forEach((token, delay) -> store.write(kind.lock("DELETE", name).with("break", true).with("token", token)
+          .with("skip_delay", delay == 0), Nesting.UNGUARDED));
     });
   }
 

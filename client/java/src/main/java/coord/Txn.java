@@ -155,7 +155,7 @@ public final class Txn {
       return new Op("delete", keys.toDelete());
     }
 
-    /** Adds to a key's decimal value. A missing key counts as 0. Without an option, it removes the expiry. */
+    /** Adds to a key's decimal value. A missing key counts as 0. Without an option, it keeps the expiry. */
     public static Op increment(String key, long by, Put... options) {
       return write("increment", key, "by", Long.toString(by), Put.arguments(options));
     }

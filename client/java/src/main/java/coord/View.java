@@ -1,6 +1,6 @@
 package coord;
 
-import java.util.Collections;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.NavigableMap;
 import java.util.Optional;
@@ -18,7 +18,7 @@ public final class View implements AutoCloseable {
    * All keys of a view at one revision. It never changes.
    *
    * @param revision the revision up to which it has all changes
-   * @param items the keys by their whole names
+   * @param items the keys by their whole names; each call for a descending view or a navigable key set copies them
    */
   public record Snapshot(long revision, NavigableMap<String, KeyValue> items) {}
 
@@ -74,14 +74,12 @@ public final class View implements AutoCloseable {
         before = reported;
         reported = now;
       }
-      NavigableMap<String, KeyValue> old = before == null ? Collections.emptyNavigableMap() : before.snapshot().items;
-      NavigableMap<String, KeyValue> items = now.snapshot().items;
-      List<KeyValue> changed = items.values().stream()
-          .filter(each -> !old.containsKey(each.key()) || old.get(each.key()).modRevision() != each.modRevision())
-          .toList();
-      List<KeyValue> deleted = old.values().stream().filter(each -> !items.containsKey(each.key())).toList();
+      var changed = new ArrayList<KeyValue>();
+      var deleted = new ArrayList<KeyValue>();
+      Tree old = before == null ? Tree.EMPTY : (Tree) before.snapshot().items;
+      ((Tree) now.snapshot().items).compare(old, changed, deleted);
       if (before == null || before.current() != now.current() || !changed.isEmpty() || !deleted.isEmpty()) {
-        return new Update(now.snapshot(), changed, deleted, now.current());
+        return new Update(now.snapshot(), List.copyOf(changed), List.copyOf(deleted), now.current());
       }
     }
   }

@@ -170,11 +170,11 @@ final class Worker extends Hold {
     return leaving == null && loss == null || !running.isEmpty();
   }
 
-  /** Releasing a lost shard would skip its delay. */
+  /** Also releases a broken shard, because the next owner waits for that. A lost session sends nothing. */
   private void release() {
     var pairs = new StringJoiner(",");
     for (Grant each : grants.values()) {
-      if (each.isStopped() && each.loss == null && !each.released && running.get(each.number) != each) {
+      if (each.isStopped() && !each.released && running.get(each.number) != each) {
         each.released = true;
         pairs.add(each.number + ":" + each.token);
       }
@@ -192,7 +192,8 @@ final class Worker extends Hold {
           old != null && old.token >= listed.token ? old : new Grant(this, loop, number, listed.token));
       if (listed.wanted && !grant.isStopped()) grant.stop(new CoordException("cancelled", "the shard is wanted back"));
     });
-    if (!assignment.joined && leaving == null) session.lose(new CoordException("sessionExpired", "its session ended"));
+    if (assignment.joined || leaving != null) return;
+    session.revoke(new CoordException("sessionExpired", "its session ended"));
   }
 
   /** The announcement precedes the releases, or else the shards would come back. */
@@ -288,7 +289,7 @@ final class Worker extends Hold {
       try {
         return new Call(cluster, lane, request).run(Clock.now() + 2 * request.wait + cluster.timeout, needless).json();
       } catch (CoordException e) {
-        if (e.endedSession()) session.lose(e);
+        if (e.endedSession()) session.revoke(e);
         if (!needless.getAsBoolean()) loop.outlast(e);
       }
     }
@@ -297,8 +298,7 @@ final class Worker extends Hold {
 
   /** That releases the last shards. The next worker waits for it, or else the shards would move twice. */
   private void closeSession() throws InterruptedException {
-    // After a loss, closing the session would skip the delay.
-    boolean settled = session.loss() != null && terms.arguments.containsKey("delay");
+    boolean settled = session.mustExpire(terms);
     while (!settled) {
       try {
         new Call(cluster, keeper.releaseLane, session.closing()).run(Clock.now() + cluster.timeout);

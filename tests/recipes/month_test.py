@@ -164,7 +164,7 @@ class Timer(Program):
 
 
 class NodeCron(Program):
-    hour, command = 3, "node replica.mjs"
+    hour, command = 3, f"{shutil.which('node')} replica.mjs"  # a host's PATH may have Debian's, which is too old
 
 
 def hours_of(day):

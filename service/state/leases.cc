@@ -68,7 +68,7 @@ void LeaseTable::erase(LeaseId id) {
 
 Delay LeaseTable::delay_of_break(LeaseId id, std::uint16_t level) const {
   const auto lease = level >= kBreakWaitLevel ? find(id) : std::nullopt;
-  return lease ? Delay::awaiting(lease->ttl) : kOwnDelay;
+  return lease ? Delay::awaiting(lease->ttl, lease->owner) : kOwnDelay;
 }
 
 void LeaseTable::note_loss(LeaseId id, Revision at) {

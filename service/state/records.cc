@@ -119,7 +119,7 @@ void encode_lock_holders(const std::vector<LockHolder>& holders, HolderFields fi
     out.u64(holder.lease.value()).u64(holder.token.value()).u64(holder.since_ms);
     if (fields != HolderFields::kPlain) encode_terms(holder.terms, out);
     if (fields >= HolderFields::kDelayed) out.u64(holder.until_ms);
-    if (fields == HolderFields::kAwaited) out.u32(holder.wait_ms);
+    if (fields == HolderFields::kAwaited) out.u32(holder.wait_ms).u64(holder.user);
   }
 }
 
@@ -133,7 +133,9 @@ std::vector<LockHolder> decode_lock_holders(Decoder& in, HolderFields fields, Lo
     holder.terms.mode = mode;
     if (fields != HolderFields::kPlain) decode_terms(in, holder.terms);
     if (fields >= HolderFields::kDelayed) holder.until_ms = in.u64();
-    if (fields == HolderFields::kAwaited) holder.wait_ms = in.u32();
+    if (fields != HolderFields::kAwaited) continue;
+    holder.wait_ms = in.u32();
+    holder.user = in.u64();
   }
   return holders;
 }

@@ -44,7 +44,8 @@
 //                                 times lease u64, token u64, since u64 (ms); with anything of
 //                                 level 4 the version is 3, each holder ends with terms, and
 //                                 permits u32, stalled u8, delays u32 times a holder, until u64
-//                                 (ms) follow; in version 4, wait u32 (ms) follows each until
+//                                 (ms) follow; in version 4, wait u32 (ms) and user u64 follow
+//                                 each until
 //              space u8 (2: lock, 3: election), name with each byte 00 as 00 ff, 00 00,
 //              standing u8 (1: waits), number u64 ->
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest; with

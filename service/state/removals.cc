@@ -16,7 +16,7 @@ namespace {
 constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::uint8_t kExpiredRemovalVersion = 2;  // the same fields
 constexpr std::uint8_t kShardRemovalVersion = 3;    // and the shard
-constexpr std::uint8_t kKilledRemovalVersion = 4;   // and the wait, instead of the shard
+constexpr std::uint8_t kKilledRemovalVersion = 4;   // and the wait and user, without the shard
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A finished removal, by the revision of its last batch and its number.
 constexpr std::string_view kSpanPrefix = "span ";
@@ -57,14 +57,15 @@ std::string encode(const Removal& removal) {
       .u64(removal.sequence.value())
       .u64(removal.last_batch.value());
   if (removal.shard) Encoder(record).u32(*removal.shard);
-  if (version == kKilledRemovalVersion) Encoder(record).u32(removal.delay.wait_ms);
+  if (version == kKilledRemovalVersion)
+    Encoder(record).u32(removal.delay.wait_ms).u64(removal.delay.user);
   return record;
 }
 
 bool decode(std::string_view bytes, Removal& removal) {
   Decoder in(bytes);
   const std::uint8_t version = in.u8();
-  removal.delay.starts = version == kExpiredRemovalVersion || version == kKilledRemovalVersion;
+  removal.delay.starts = version == kExpiredRemovalVersion;
   if (version < kRemovalVersion || version > kKilledRemovalVersion) return false;
   removal.lease = LeaseId(in.u64());
   removal.kind = static_cast<KeyRange::Kind>(in.u8());
@@ -81,7 +82,7 @@ bool decode(std::string_view bytes, Removal& removal) {
   removal.sequence = Sequence(in.u64());
   removal.last_batch = Index(in.u64());
   if (version == kShardRemovalVersion) removal.shard = in.u32();
-  if (version == kKilledRemovalVersion) removal.delay.wait_ms = in.u32();
+  if (version == kKilledRemovalVersion) removal.delay = {true, in.u32(), in.u64()};
   return in.complete() && removal.kind <= KeyRange::Kind::kToEnd;
 }
 
@@ -176,7 +177,7 @@ std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, LeaseEnd how
   const bool fits_one_entry = ended.attached_keys <= keys_.changes_left();
   Removal removal{.lease = ended.id};
   if (how == LeaseEnd::kExpired && keys_.level() >= kLockTermsLevel) removal.delay = kOwnDelay;
-  if (how == LeaseEnd::kKilled) removal.delay = Delay::awaiting(ended.ttl);
+  if (how == LeaseEnd::kKilled) removal.delay = Delay::awaiting(ended.ttl, ended.owner);
   const std::size_t erased = fits_one_entry ? erase_keys(removal, ended.attached_keys) : 0;
   leave_locks(removal, now_ms);
   if (erased == ended.attached_keys && leases_.claim_count(ended.id) == 0) return std::nullopt;
@@ -191,6 +192,12 @@ bool Removals::let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms) {
   if (how == LeaseEnd::kKilled) return false;
   const bool had_locks = locks_.let_go(lease, how, now_ms);
   return groups_.let_go(lease, how) || had_locks;
+}
+
+std::optional<AwaitedLease> Removals::next_awaited(LeaseId from) const {
+  const auto of_locks = locks_.next_awaited(from);
+  const auto of_groups = groups_.next_awaited(from);
+  return of_locks && of_groups ? std::min(of_locks, of_groups) : of_locks ? of_locks : of_groups;
 }
 
 void Removals::reply_to(const Unfinished& removal, const RequestNumber& request) {

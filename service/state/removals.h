@@ -73,6 +73,8 @@ class Removals {
   // Ends the waits for the lease's broken holds, unless it was only killed. Returns whether there
   // was one.
   bool let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms);
+  // As in State.
+  std::optional<AwaitedLease> next_awaited(LeaseId from) const;
   // Makes the final result the session's reply to this request.
   void reply_to(const Unfinished& removal, const RequestNumber& request);
 

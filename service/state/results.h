@@ -213,6 +213,7 @@ struct LockHolder {
   LockTerms terms = {};
   std::uint64_t until_ms = 0;  // of a former holder: the State::clock_ms() at which its delay ends
   std::uint32_t wait_ms = 0;   // of that, the wait for it to let go; zero once it has
+  UserHash user = 0;           // with `wait_ms`
 
   Stopping stopping() const { return {until_ms, wait_ms, terms.delay_ms}; }
 };

@@ -578,6 +578,10 @@ bool State::lock_is_queued(const LockRequest& request) const {
   return impl_->locks().is_queued(request);
 }
 
+std::optional<AwaitedLease> State::next_awaited(LeaseId from) const {
+  return impl_->removals().next_awaited(from);
+}
+
 bool State::lease_only_waits(LeaseId lease) const {
   return impl_->locks().only_waits(lease);
 }

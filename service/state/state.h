@@ -322,6 +322,8 @@ class State {
   std::vector<LockRecord> lock_blockers(LockRequest request) const;
   // Whether exactly this request is in the queue, so that repeating it would change nothing.
   bool lock_is_queued(const LockRequest& request) const;
+  // The first lease from that id on that has yet to let go of a broken or killed hold.
+  std::optional<AwaitedLease> next_awaited(LeaseId from) const;
   // Whether the lease waits for a lock and holds none. False if it has more names than one request.
   bool lease_only_waits(LeaseId lease) const;
   // How many names the request with these terms has.

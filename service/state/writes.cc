@@ -139,7 +139,18 @@ Status State::Impl::check_accesses(schema::Write::Reader write) {
   if (!access_.enabled()) return Status::success();
   accesses_.clear();
   list_accesses(write, accesses_);
-  return access_.check(principal_, std::span(accesses_).subspan(write.getSession() == 0 ? 0 : 1));
+  const auto accesses = std::span(accesses_).subspan(write.getSession() == 0 ? 0 : 1);
+  if (Status status = access_.check(principal_, accesses); !status.ok()) return status;
+  // A killed lease stays its user's while it is awaited, or anybody could end that wait.
+  for (const Access& access : accesses) {
+    if (access.action != Access::Action::kUseLease) continue;
+    const auto awaited = removals_.next_awaited(access.lease);
+    if (!awaited || awaited->lease != access.lease || lease_table_.exists(access.lease)) continue;
+    if (awaited->user == hash_user(principal_.user) || access_.is_admin(principal_.user)) continue;
+    return make_error(ErrorCode::kPermissionDenied, "lease {} did not belong to user {}",
+                      access.lease, printable(principal_.user));
+  }
+  return Status::success();
 }
 
 // A write must not carry on a key that an unfinished delete has yet to reach, so that delete gets

@@ -146,6 +146,30 @@ class Eviction(SecuredCluster):
         self.assertEqual(self.member.served("DELETE", f"/v1/sessions/{evicted}", None, owner).status, 404)
         self.assertEqual(shard(), (other, False, None))
 
+    def test_only_its_user_or_an_administrator_ends_the_wait_for_a_killed_session(self):
+        sessions, tokens = {}, {}
+        for name in "owner", "stranger":
+            user = self.login(name)
+            sessions[name] = self.call("POST", "/v1/sessions?ttl=10m", user=user)["id"]
+            tokens[name] = self.call("POST", f"/v1/locks/shared/{name}?session={sessions[name]}", user=user)["token"]
+            self.call("POST", f"/v1/groups/shared/{name}?session={sessions[name]}&shards=1", user=user)
+            self.call("POST", f"/v1/users/{name}/evict")
+        self.member.stop()
+        self.member.start()
+        eventually("it serves", lambda: self.member.served("GET", "/v1/status", None, self.root).status == 200)
+        stranger, killed = self.login("stranger"), sessions["owner"]
+        for target in (f"/v1/sessions/{killed}", f"/v1/sessions/{killed}?kill&skip_delay",
+                       f"/v1/locks/shared/owner?session={killed}&token={tokens['owner']}"):
+            self.assertEqual(self.member.served("DELETE", target, None, stranger).status, 403)
+            self.member.served("DELETE", target, None, {**stranger, "Idempotency-Key": f"{killed}/1"})
+
+        def waiting():
+            return [each["name"] for kind in ("locks", "groups") for each in self.call("GET", f"/v1/{kind}")[kind]]
+        self.assertEqual(waiting(), ["shared/owner", "shared/stranger"] * 2)
+        self.call("DELETE", "/v1/users/owner")
+        self.assertEqual(self.call("POST", "/v1/users/owner/evict?skip_delay")["leases"], 1)
+        self.assertEqual(waiting(), ["shared/stranger"] * 2)
+
 
 class Routes(SecuredCluster):
     size = 3

@@ -47,8 +47,13 @@ struct EvictionSearch {
 
   bool next_lease() {
     const auto at = api.deps.state.tables().seek(Table::kLeases, number_key(after.value() + 1));
+    // Also those that an earlier eviction has killed.
+    const auto awaited = skips_delay ? api.deps.state.next_awaited(after.next()) : std::nullopt;
     after = at->valid() ? LeaseId(number_of_key(at->key())) : LeaseId::max();
-    if (at->valid() && charge_of(Table::kLeases, at->key(), at->value()).name == user) {
+    if (awaited && awaited->lease < after) {
+      after = awaited->lease;
+      if (awaited->user == hash_user(user)) leases.push_back(after);
+    } else if (at->valid() && charge_of(Table::kLeases, at->key(), at->value()).name == user) {
       leases.push_back(after);
     }
     return after != LeaseId::max();

@@ -36,6 +36,7 @@ struct FormerOwner {
   LeaseId lease{};  // zero: there is no such wait
   std::uint32_t wait_ms = 0;
   std::uint32_t delay_ms = 0;
+  UserHash user = 0;
 };
 
 // A shard is owned, in the delay of its former owner, or free. Times are State::clock_ms().

@@ -11,7 +11,7 @@
 //       from version 2: share u64, waits until u64 (ms), trouble u8, since u64 (ms), reason bytes,
 //       from version 3: failed token u64, first u64 (ms), last u64 (ms), lender u64, failed at u64,
 //       moves u8,
-//       in version 4: former owner u64, wait u32 (ms), delay u32 (ms)
+//       in version 4: former owner u64, wait u32 (ms), delay u32 (ms), user u64
 //   space u8 (8), share u64, name rest ->
 //       version u8, user added at u64, id rest
 //
@@ -74,8 +74,9 @@ std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
     const auto& [failures, lender, failed_at, moves] = shard.setback;
     out.u64(failures.token.value()).u64(failures.first_ms).u64(failures.last_ms);
     out.u64(lender.value()).u64(failed_at.value()).u8(moves);
+    const FormerOwner& former = shard.former;
     if (has_former)
-      out.u64(shard.former.lease.value()).u32(shard.former.wait_ms).u32(shard.former.delay_ms);
+      out.u64(former.lease.value()).u32(former.wait_ms).u32(former.delay_ms).u64(former.user);
   }
   return record;
 }
@@ -105,7 +106,8 @@ bool decode_shard_page(Decoder& in, std::uint8_t version, std::size_t page, Grou
                        .failed_at = LeaseId(in.u64()),
                        .moves = in.u8()};
     }
-    if (version == kFormerOwnersVersion) shard.former = {LeaseId(in.u64()), in.u32(), in.u32()};
+    if (version == kFormerOwnersVersion)
+      shard.former = {LeaseId(in.u64()), in.u32(), in.u32(), in.u64()};
     if (shard.owner.is_zero()) continue;
     const auto worker = group.workers.find(shard.owner);
     if (worker == group.workers.end()) return false;

@@ -315,7 +315,10 @@ void Groups::end_hold(GroupRecord& group, std::uint32_t number, Delay delay) {
   shard.until_ms = delay.end_ms(origin_.clock_ms, worker.delay_ms);
   if (shard.is_delayed()) shard.token = held.token;
   if (delay.wait_ms == 0) return;
-  shard.former = {.lease = held.owner, .wait_ms = delay.wait_ms, .delay_ms = worker.delay_ms};
+  shard.former = {.lease = held.owner,
+                  .wait_ms = delay.wait_ms,
+                  .delay_ms = worker.delay_ms,
+                  .user = delay.user};
   stopping_.emplace(held.owner, group.name, number);
 }
 
@@ -569,6 +572,13 @@ Status Groups::check_room(std::string_view name) const {
   if (groups_.size() < limits::kGroupsMax || groups_.contains(name)) return Status::success();
   return make_error(ErrorCode::kTooManyOperations, "the cluster has {} groups, which is the limit",
                     groups_.size());
+}
+
+std::optional<AwaitedLease> Groups::next_awaited(LeaseId from) const {
+  const auto next = stopping_.lower_bound({from, std::string(), 0});
+  if (next == stopping_.end()) return std::nullopt;
+  const auto& [lease, name, number] = *next;
+  return AwaitedLease{lease, groups_.at(name).slots[number].former.user};
 }
 
 std::optional<std::uint64_t> Groups::due_ms() const {

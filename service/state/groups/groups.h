@@ -137,6 +137,7 @@ class Groups {
   // entry is not subject to it, because version 0.4 has no such limit.
   Status check_room(std::string_view name) const;
   std::optional<std::uint64_t> due_ms() const;
+  std::optional<AwaitedLease> next_awaited(LeaseId from) const;  // as in State
 
  private:
   Status check_join(std::string_view name, LeaseId lease, std::uint32_t shards,

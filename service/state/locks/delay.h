@@ -7,7 +7,9 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <string_view>
 
+#include "raft/base/hash.h"
 #include "raft/base/types.h"
 #include "schema/limits.h"
 
@@ -16,16 +18,32 @@ namespace coord::service {
 // A release counts as kRevoked: both mean that the holder's work has stopped.
 enum class LeaseEnd : std::uint8_t { kRevoked, kExpired, kKilled, kKilledAtOnce };
 
+// The user who may let go, because a killed lease has no record any more. It is a hash of the name,
+// so that thousands of shards stay small, and an eviction finds the waits of a removed user.
+using UserHash = std::uint64_t;
+inline UserHash hash_user(std::string_view name) {
+  return hash64(name);
+}
+
+struct AwaitedLease {
+  LeaseId lease{};
+  UserHash user = 0;
+
+  friend auto operator<=>(const AwaitedLease&, const AwaitedLease&) = default;
+};
+
 // Which parts follow the end of a hold.
 struct Delay {
   bool starts = false;        // the hold's own delay
   std::uint32_t wait_ms = 0;  // the longest wait for its holder; only with `starts`
+  UserHash user = 0;          // of that holder's lease
 
   // A holder that cannot be reached stops by itself within its TTL.
-  static Delay awaiting(milliseconds ttl) {
+  static Delay awaiting(milliseconds ttl, std::string_view user) {
     return {.starts = true,
             .wait_ms = static_cast<std::uint32_t>(
-                std::min<std::int64_t>(ttl.count(), limits::kLockDelayMsMax))};
+                std::min<std::int64_t>(ttl.count(), limits::kLockDelayMsMax)),
+            .user = hash_user(user)};
   }
 
   // The end of both parts, or zero if there is neither. One more, because the clock is rounded

@@ -123,6 +123,12 @@ bool Locks::only_waits(LeaseId lease) const {
       names, [&](const LockName& name) { return leases_.claim(lease, name)->holds; });
 }
 
+std::optional<AwaitedLease> Locks::next_awaited(LeaseId from) const {
+  const auto next = stopping_.lower_bound({from, LockToken(), LockName()});
+  if (next == stopping_.end()) return std::nullopt;
+  return AwaitedLease{std::get<LeaseId>(next->first), next->second};
+}
+
 std::optional<std::uint64_t> Locks::due_ms() const {
   return due_.empty() ? std::nullopt : std::optional(due_.begin()->first);
 }

@@ -51,7 +51,7 @@ void Locks::load() {
       const LockName name = lock_of_key(at->key());
       for (const LockHolder& holder : lock.holders) leases_.count_claim(holder.lease);
       for (const LockHolder& former : lock.delayed) {
-        if (former.wait_ms != 0) stopping_.emplace(former.lease, former.token, name);
+        if (former.wait_ms != 0) stopping_[{former.lease, former.token, name}] = former.user;
       }
       if (!lock.holders.empty()) ++held_count(name);
       if (const auto due = lock.due_ms()) due_.emplace(*due, name);
@@ -293,8 +293,8 @@ bool Locks::let_go(LeaseId lease, LeaseEnd how, std::uint64_t now_ms) {
   std::size_t steps = 0;
   while (steps < limits::kLockStepsMax) {
     const auto next = stopping_.lower_bound({lease, LockToken(), LockName()});
-    if (next == stopping_.end() || std::get<LeaseId>(*next) != lease) break;
-    const auto [_, token, name] = *next;  // a copy, because end_wait() erases it
+    if (next == stopping_.end() || std::get<LeaseId>(next->first) != lease) break;
+    const auto [_, token, name] = next->first;  // a copy, because end_wait() erases it
     end_wait(name, token, how, steps, now_ms);
   }
   return steps != 0;
@@ -441,7 +441,8 @@ void Locks::remove_holder(const Names& names, LeaseId lease, Delay delay) {
       LockHolder& former = lock.delayed.emplace_back(*holder);
       former.until_ms = delay.end_ms(origin_.clock_ms, former.terms.delay_ms);
       former.wait_ms = delay.wait_ms;
-      if (former.wait_ms != 0) stopping_.emplace(lease, former.token, name);
+      former.user = delay.user;
+      if (former.wait_ms != 0) stopping_[{lease, former.token, name}] = former.user;
     }
     lock.holders.erase(holder);
     if (name.election || !jobs_.on_hold_ended(name.name, lock.value)) lock.value.clear();
@@ -499,6 +500,7 @@ void Locks::end_wait(const LockName& name, LockToken token, LeaseEnd how, std::s
     for (const LockName& one : names) {
       former_in(one).until_ms = until_ms;
       former_in(one).wait_ms = 0;
+      former_in(one).user = 0;
       stopping_.erase({former.lease, token, one});
     }
   }

@@ -98,6 +98,7 @@ class Locks {
   std::vector<LockRecord> blockers(LockRequest request) const;
   bool is_queued(const LockRequest& request) const;
   bool only_waits(LeaseId lease) const;
+  std::optional<AwaitedLease> next_awaited(LeaseId from) const;
   std::vector<LockRecord> list(bool elections, std::string_view prefix, std::string_view cursor,
                                std::size_t limit) const;
   std::size_t waiters(const LockName& name) const;
@@ -192,7 +193,7 @@ class Locks {
   // The runs and numbers of the waiters that call a job. No set is empty.
   std::map<LockName, std::set<std::pair<std::string, std::uint64_t>>> callers_;
   // The former holders with LockHolder::wait_ms, once for each of their names.
-  std::set<std::tuple<LeaseId, LockToken, LockName>> stopping_;
+  std::map<std::tuple<LeaseId, LockToken, LockName>, UserHash> stopping_;
   LockCounts counts_;
   std::map<LockName, OpenLock> open_;  // empty between operations
   std::string buffer_;

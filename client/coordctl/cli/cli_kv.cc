@@ -172,7 +172,7 @@ void add_selection(CLI::App& command, GetArguments& arguments, CLI::Option* pref
 
 void add_partial(CLI::App& command, bool& partial) {
   command.add_flag("--partial", partial,
-                   "Accept a --rev or --at at which a large delete had removed only some keys");
+                   "Accept a point in the past at which a large delete had removed only some keys");
 }
 
 void add_get(CLI::App& app, Action& action) {
@@ -370,6 +370,7 @@ void add_watch(CLI::App& app, Action& action) {
 // The flags that ls, du and find share. Returns those that need a scan by the member.
 std::vector<CLI::Option*> add_listing(CLI::App& command, ListArguments& arguments) {
   add_number(command, "--rev", arguments.revision, "List as of this revision");
+  add_partial(command, arguments.partial);
   return {
       command
           .add_option_function<std::string>(

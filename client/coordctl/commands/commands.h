@@ -126,7 +126,8 @@ ExitCode watch(Context& context, const WatchArguments& arguments);
 struct ListArguments {
   std::string prefix;
   std::string separator = "/";
-  Revision revision;  // 0: the newest
+  Revision revision;     // 0: the newest
+  bool partial = false;  // list that revision even if a large delete was under way
   bool details = false;
   std::uint32_t depth = 0;  // du
   std::string text;         // find

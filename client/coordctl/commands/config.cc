@@ -111,6 +111,11 @@ ExitCode edit_quota_list(Context& context, const std::string& name,
   }
 }
 
+// The members put an IPv6 address into brackets.
+bool erase_quota(QuotaList& list, const std::string& name) {
+  return list.erase(name) != 0 || (name.contains(':') && list.erase("[" + name + "]") != 0);
+}
+
 // The limits stay as they are written, because only the leader knows their units.
 Result<std::string> merge_quotas(QuotaList list, std::string_view entries) {
   entries = trim(entries);
@@ -123,7 +128,7 @@ Result<std::string> merge_quotas(QuotaList list, std::string_view entries) {
   }
   for (const auto item : std::views::split(entries, ',')) {
     const std::string_view entry(item);
-    list.erase(std::string(trim(entry.substr(0, entry.rfind('=')))));
+    erase_quota(list, std::string(trim(entry.substr(0, entry.rfind('=')))));
   }
   return fmt::format("{}{}{}", to_setting(list), list.empty() ? "" : ",", entries);
 }
@@ -165,7 +170,7 @@ ExitCode config_unset(Context& context, const SettingArguments& arguments) {
   if (!setting) return context.out().usage(brief(arguments.name) + " is not a list of quotas");
   bool was_there = false;  // an attempt that was reported as a conflict may have removed it
   return edit_quota_list(context, *setting, [&](QuotaList list) -> Result<std::string> {
-    was_there = list.erase(*arguments.value) != 0 || was_there;
+    was_there = erase_quota(list, *arguments.value) || was_there;
     if (was_there) return to_setting(list);
     return make_error(ErrorCode::kInvalidArgument, "{} has no entry {}; see coordctl config list",
                       *setting, brief(*arguments.value));

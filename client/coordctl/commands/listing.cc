@@ -73,6 +73,12 @@ void print_details(const Printer& out, const ListEntry& entry) {
 // Prints the entries up to the limit, unless `print` is null. Returns the last page that was read.
 Result<ListResult> print_listing(Context& context, const ListArguments& arguments,
                                  const std::string& prefix, ListOptions options, PrintEntry print) {
+  if (!arguments.revision.is_zero() && !arguments.partial) {
+    const auto whole = context.client().range(
+        KeyRange::prefix(prefix),
+        {.revision = arguments.revision, .limit = 1, .keys_only = true, .whole_deletes = true});
+    if (!whole && whole.error().cause == ErrorCause::kPartialDelete) return whole.error();
+  }
   options.revision = arguments.revision;
   options.largest_first = arguments.largest_first;
   // By size, each page takes a whole scan: printing all of them would take quadratic time.

@@ -101,6 +101,7 @@ ExitCode ls(Context& context, const ListArguments& arguments) {
   if (!parent.empty() && !parent.ends_with(separator)) parent += separator;
   if (arguments.details) return ls_with_details(context, arguments, parent);
   RangeOptions options = {.revision = arguments.revision, .limit = kPageKeys, .keys_only = true};
+  options.whole_deletes = !arguments.revision.is_zero() && !arguments.partial;
   std::string child;  // the last one printed
   bool subtree = false;
   for (std::string from;;) {

@@ -96,6 +96,10 @@ class Settings(Case):
         self.assertEqual(self.value(), "c=1")
         self.ctl("config unset max-user-rate c")
         self.assertEqual(self.value(), "")
+        for line, result in [("set max-host-rate ::1=5,10.0.0.1=1", "10.0.0.1=1,[::1]=5"),
+                             ("set max-host-rate ::1=6", "10.0.0.1=1,[::1]=6"),
+                             ("unset max-host-rate ::1", "10.0.0.1=1")]:
+            self.assertIn(f"max-host-rate = {result}\n", self.ctl(f"config {line}").stdout)
 
     def test_Set_IsRefused_WhileTheMembersOwnListsDiffer(self):
         self.serve(3)
@@ -167,6 +171,9 @@ class Past(Case):
             self.assertEqual(self.refused(f"{read} --rev {inside}", str(before)).stdout, "")
             self.assertLess(self.ctl(f"{read} --rev {inside} --partial").stdout.count("\n"), 25_000)
             self.assertEqual(self.ctl(f"{read} --rev {before}").stdout.count("\n"), 25_000)
+        for read in "ls big/", "ls big/ -l", "du big/", "find 9":
+            self.assertEqual(self.refused(f"{read} --rev {inside}", str(before)).stdout, "")
+            self.assertNotEqual(self.ctl(f"{read} --rev {inside} --partial").stdout, "")
         for read in "get big/24999", "get other/ --prefix", "export other/":
             self.assertIn("v", self.ctl(f"{read} --rev {inside}").stdout)
 

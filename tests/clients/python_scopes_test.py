@@ -6,6 +6,7 @@ import contextvars
 import gc
 import importlib.util
 import inspect
+import queue
 import threading
 import time
 import unittest
@@ -207,6 +208,9 @@ class Guards(Test):
         self.pool.submit(lock.acquire).result()  # a successor in the same process
         self.assertRaises(coord.LockLost, self.client.put, "k", "3")
         self.assertRaises(coord.LockBusy, lock.acquire, wait=0)
+        self.assertRaises(coord.LockLost, self.client.put, "k", "3")
+        self.server.break_lock("l")
+        lock.acquire().release()
         self.client.put("k", "4")
 
         grant = self.lock("dropped").acquire()
@@ -410,6 +414,20 @@ class AsyncGuards(Test):
         guards = self.sent_guards()
         self.run_async(test)
         self.assertEqual((None in guards, self.value()), (False, "200"))
+
+    def test_task_with_a_lock_of_its_own_writes_after_the_loss_of_an_inherited_one(self):
+        async def test(client):
+            async def request():
+                async with self.lock("own", client=client):
+                    self.lose(outer)
+                    await client.put("k", "1")
+            outer = await self.lock("outer", client=client).acquire()
+            await asyncio.create_task(request())
+            await self.lock("second", client=client).acquire()
+            with self.assertRaises(coord.LockLost):
+                await client.put("k", "2")
+        self.run_async(test)
+        self.assertEqual(self.value(), "1")
 
     def test_writes_are_coroutine_functions(self):
         """Wrappers for retries or tracing ask this, to decide whether they await the call."""
@@ -760,6 +778,30 @@ class Threads(Test):
             gc.collect()
             self.assert_released_after_the_call("l")
         self.run_async(test)
+
+    def test_thread_keeps_the_guard_for_as_long_as_the_release_waits_for_it(self):
+        def call(client, loop, grant):
+            self.lose(grant)
+            eventually("the work has ended", lambda: not hold_in_scope(grant))
+            outcomes.put(asyncio.run_coroutine_threadsafe(client.put("k", "late"), loop).exception(SOON))
+
+        def hold_in_scope(grant):
+            return any(each.in_scope for each in vars(grant).values() if isinstance(each, coord._holds.Hold))
+
+        async def test(client):
+            async def work(grant):
+                await asyncio.to_thread(call, client, asyncio.get_running_loop(), grant)
+            with self.assertRaises(coord.LockLost):
+                async with self.lock("l", client=client) as lock:
+                    await work(lock)
+            await client.put("after", "the block")
+            self.assertIsInstance(await asyncio.to_thread(outcomes.get, timeout=SOON), coord.LockLost)
+            with self.assertRaises(coord.LockLost):
+                await client.run_once("j", work, id="a", ttl=10 * LONG)
+            self.assertIsInstance(outcomes.get(timeout=SOON), coord.LockLost)
+        outcomes = queue.Queue()
+        self.run_async(test)
+        self.assertEqual(self.value(), "0")
 
     def test_exception_beside_a_call_of_another_task(self):
         async def test(client):

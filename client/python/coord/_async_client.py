@@ -53,10 +53,11 @@ class _Handle(Handle):
 
     async def _leave(self, *, failed: bool) -> None:
         """Ends a block at once. If its failure or a cancellation has left calls running, the release waits for them."""
-        _scopes.leave(self._hold)
+        calls_run = not self._hold.ended and bool(self._calls and self._calls.running(own=failed, shared=failed))
+        _scopes.leave(self._hold, calls_run=calls_run)
         if self._calls:
             self._calls.close()
-        if self._hold.ended or not self._calls or not self._calls.running(own=failed, shared=failed):
+        if not calls_run:
             return await self.release()
         assert self._timer
         self._timer.close()
@@ -87,6 +88,7 @@ async def _release_after_calls(core: Core, hold: Hold, calls: Calls, failed: boo
     if not (await asyncio.wait([waiting], timeout=_CALLS_PATIENCE))[0]:
         log.warning("the %s is not released yet: its block has left a call running in an executor", hold)
     await waiting
+    hold.end_scope()
     hold.client = None
     await _holds.release(core, hold)
 

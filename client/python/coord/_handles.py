@@ -141,7 +141,6 @@ class BaseAcquirer(Generic[H]):
     def _add(self, handle: H, frame: FrameType | None = None) -> H:
         self._forget_released()
         self._uses[handle] = frame
-        _scopes.supersede(self._engines, handle._hold)
         forgotten = _forget_if_lost if frame is None else _release_forgotten
         weakref.finalize(handle, forgotten, weakref.ref(handle._hold)).atexit = False
         return handle

@@ -65,6 +65,7 @@ class GuardRef:
     """A hold in the contexts whose writes it guards: see _scopes."""
 
     client: int
+    runner: object  # which has asked for it
     hold: "Hold | None"  # None after its work, so that a task that outlives the work keeps nothing alive
 
 

@@ -190,7 +190,7 @@ async def _perform(engines: Engines, call: JobCall, work: Callable[[AsyncRun], A
         calls = Calls()
         try:
             if call.held():
-                with _scopes.working_under(engines, call):
+                with _scopes.working_under(engines, call, calls):
                     _check_complete(run, await result if inspect.isawaitable(result := work(run)) else result)
         except BaseException:
             run.stop.set()
@@ -198,6 +198,7 @@ async def _perform(engines: Engines, call: JobCall, work: Callable[[AsyncRun], A
         finally:
             run._working = False
             await calls.outlast()
+            call.end_scope()
 
     def interrupt() -> None:
         run.stop.set()

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import LockLost
+from ._executors import Calls
 from ._holds import GuardRef, Hold, Unguarded
 from ._log import log, logger
 from ._threads import Signal
@@ -25,14 +26,22 @@ UNGUARDED = Unguarded.UNGUARDED
 
 # The runner, and its holds with the ids of their clients, outermost first. A copy of the context has another runner.
 _entered: ContextVar[tuple[object, Sequence[tuple[int, Hold]]]] = ContextVar("coord.scopes", default=(None, ()))
-_guards: ContextVar[Sequence[GuardRef]] = ContextVar("coord.guards", default=())  # outermost first
+_guards: ContextVar[Sequence["GuardRef | _Yielding"]] = ContextVar("coord.guards", default=())  # outermost first
+
+
+@dataclass
+class _Yielding:
+    """A lost result of acquire() may never be released. It guards a context only until that gets its name again."""
+
+    ref: GuardRef
+    successor: Hold
 
 
 @dataclass
 class Implied:
     """The guard of a write that was given none."""
 
-    holds: Sequence[Hold]  # innermost first
+    holds: Sequence[Hold]  # innermost first; without those that the innermost one's task has only inherited
 
     def choose(self) -> Hold:
         """The innermost hold. The write cannot carry the guards of the others, so they are checked here."""
@@ -45,14 +54,16 @@ class Implied:
 @contextlib.contextmanager
 def guarded(client: object, arguments: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """The keyword arguments of a write, with the guard that the context implies. Its release waits for the block."""
-    holds, delayed, ended = list[Hold](), list[Hold](), Signal()
+    holds, delayed, ended, runner = list[Hold](), list[Hold](), Signal(), None
     try:
-        for ref in reversed(_guards.get() if arguments.get("guard") is None else ()):
-            if (hold := ref.hold) and ref.client == id(client) and hold.token and hold.pid == os.getpid():
+        for ref in map(_current, reversed(_guards.get() if arguments.get("guard") is None else ())):
+            if ref and (hold := ref.hold) and ref.client == id(client) and hold.token and hold.pid == os.getpid():
                 if not holds:
                     delayed.append(hold)
                     hold.writes.add(ended)
-                if ref.hold:  # read again, because a release on another thread may have missed this write
+                    runner = ref.runner
+                # Read again, because a release on another thread may have missed this write.
+                if ref.hold and (ref.runner == runner or hold in holds[0].outer):
                     holds.append(hold)
         yield arguments | {"guard": Implied(holds)} if holds else arguments
     finally:
@@ -63,22 +74,21 @@ def guarded(client: object, arguments: dict[str, Any]) -> Iterator[dict[str, Any
 
 def imply(client: object, hold: Hold) -> None:
     """From its grant until leave(), an exclusive hold guards the writes of this context and of its later copies."""
-    supersede(client, hold)
+    kept = list[GuardRef | _Yielding]()
+    for each in _guards.get():
+        if (ref := _current(each)) and (old := ref.hold):
+            replaced = ref.client == id(client) and not old.in_scope and not set(old.keys).isdisjoint(hold.keys)
+            kept.append(_Yielding(ref, hold) if replaced and old.token and old is not hold else each)
     if hold.terms.is_exclusive() and hold.terms.guard is not UNGUARDED:
-        hold.ref = GuardRef(id(client), hold)
-        _guards.set([*_guards.get(), hold.ref])
+        hold.ref = GuardRef(id(client), _runner(), hold)
+        kept.append(hold.ref)
+    _guards.set(kept)
 
 
-def supersede(client: object, hold: Hold) -> None:
-    """A lost result of acquire() may never be released. It no longer guards a context that asks for its name again."""
-    def stays(ref: GuardRef) -> bool:
-        if (old := ref.hold) is None:
-            return False
-        if old is hold or old.in_scope or not old.token or ref.client != id(client) or keys.isdisjoint(old.keys):
-            return True
-        return not hold.token and old.held()
-    keys = set(hold.keys)
-    _guards.set(list(filter(stays, _guards.get())))
+def _current(entry: GuardRef | _Yielding) -> GuardRef | None:
+    if isinstance(entry, _Yielding):
+        return None if entry.successor.token else entry.ref
+    return entry
 
 
 @functools.cache
@@ -103,22 +113,26 @@ def enter(client: object, hold: Hold) -> None:
     hold.in_scope = True
 
 
-def leave(hold: Hold) -> None:
-    """Any thread may call this."""
-    hold.end_scope()
+def leave(hold: Hold, *, calls_run: bool = False) -> None:
+    """Any thread may call this. With `calls_run`, the copies of this context keep the guard until end_scope()."""
+    if calls_run:
+        hold.in_scope = False
+        _guards.set([each for each in _guards.get() if each is not hold.ref])
+    else:
+        hold.end_scope()
     _entered.set((_runner(), own) if (own := _own()) else (None, ()))
     for _, inner in own:  # or blocks that overlap would keep all their predecessors alive
         inner.outer = [each for each in inner.outer if each.in_scope]
 
 
 @contextlib.contextmanager
-def working_under(client: object, hold: Hold) -> Iterator[None]:
+def working_under(client: object, hold: Hold, calls: Calls | None = None) -> Iterator[None]:
     imply(client, hold)
     enter(client, hold)
     try:
         yield
     finally:
-        leave(hold)
+        leave(hold, calls_run=bool(calls and calls.running(own=True, shared=True)))
 
 
 @contextlib.contextmanager

@@ -343,7 +343,7 @@ class AsyncWorker:
             while self._work is not None and duty.may_run():
                 try:
                     grant._working = True
-                    with _scopes.working_under(self._engines, duty):
+                    with _scopes.working_under(self._engines, duty, calls):
                         await self._work(grant)
                     break
                 except GeneratorExit:  # the event loop was closed
@@ -355,6 +355,7 @@ class AsyncWorker:
                         await self._report(duty, grant, failure)
                     grant._working = False
                     await calls.outlast()  # first, because next_pause() gives the mark an end
+                    duty.end_scope()
                     pause = duty.trouble.next_pause() if reported else pause_after(failure)
                 if duty.may_run():
                     await asyncio.sleep(pause)
@@ -362,6 +363,7 @@ class AsyncWorker:
             if not isinstance(duty, ShardDuty):  # a leader resigns when its work returns
                 grant.stop.set()
             await calls.outlast()
+            duty.end_scope()
 
     async def _report(self, duty: Duty, grant: _AsyncGrant, failure: BaseException) -> None:
         """Like the work, an async handler is cancelled by the signal to stop."""

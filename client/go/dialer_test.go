@@ -90,8 +90,9 @@ func TestTiming_NameWithSeveralAddresses_IsRefused_OnlyForTwoClusters(t *testing
 			}))
 		}
 	}
+	timeout := 20 * time.Second
 	count := func(hosts ...string) error {
-		client, _ := New(Config{IgnoreEnvironment: true, Endpoints: "members.test:" + port, Timeout: 20 * time.Second})
+		client, _ := New(Config{IgnoreEnvironment: true, Endpoints: "members.test:" + port, Timeout: timeout})
 		defer client.Close()
 		client.dialer.lookUp = func(context.Context, string) ([]string, error) { return hosts, nil }
 		_, err := client.Count(context.Background(), All())
@@ -102,6 +103,10 @@ func TestTiming_NameWithSeveralAddresses_IsRefused_OnlyForTwoClusters(t *testing
 		t.Error(err, time.Since(began))
 	}
 	if err := count("127.0.0.1", "127.0.0.2", "127.0.0.5"); !errors.Is(err, ErrWrongCluster) {
+		t.Error(err)
+	}
+	timeout = 400 * time.Millisecond
+	if err := count("127.0.0.1", "127.0.0.4"); err != nil {
 		t.Error(err)
 	}
 }

@@ -131,7 +131,7 @@ func (d *directory) prepare(link *connection, greets bool) {
 			link.awaitedUntil, link.probedAt = uptime()+patience, uptime()
 			d.mu.Unlock()
 			if seen, err = link.greet(ctx, isMember); err == nil && d.known() == nil {
-				err = d.client.compareAddresses(ctx, seen, firstSurveyGrace+uptime()-began)
+				err = d.client.compareAddresses(ctx, seen, clamp(firstSurveyGrace+uptime()-began, 0, d.client.config.Timeout/2))
 			}
 			d.mu.Lock()
 		}

@@ -127,6 +127,8 @@ class Members(Test):
             name, started = self.name_for(f"127.0.0.1:{other}", *[cluster.endpoints] * 3), time.monotonic()
             self.connect(name).get("k")
             self.assertLess(time.monotonic() - started, seconds)
+        name = self.name_for(cluster.endpoints, f"127.0.0.1:{silent.getsockname()[1]}")
+        self.connect(name, timeout=0.4).get("k")
 
     def test_member_does_not_speak_for_an_address_that_another_cluster_has(self):
         first, second = Cluster(1, STEADY), self.enterContext(Cluster(1, STEADY))

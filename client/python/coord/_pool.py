@@ -190,6 +190,7 @@ class Endpoint:
         try:
             while asking:  # an address is silent if it lags far behind the others
                 patience = STALL + self._pool.lag.of_dial if found else _FIRST_ADDRESS_SILENCE
+                patience = min(patience, self._pool.settings.timeout / 2)
                 done, asking = await asyncio.wait(asking, timeout=patience, return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     break

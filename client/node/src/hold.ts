@@ -106,7 +106,7 @@ export class Holds {
   async supervise<T>(tenure: Tenure, work: Work<Hold, T>): Promise<{ settled: Settled<T>; loss?: LockLostError }> {
     const { subject, session, signal, guard = "", broken, stop = new AbortController() } = tenure;
     let loss: LockLostError | undefined, settled: Settled<T>, isOver = false;
-    // It follows `stop`, but under the work's guard: a listener runs in the context of whoever aborts its signal.
+    // It follows `stop`, but under the work's guard: a listener runs in the context that aborts its signal.
     const own = new AbortController(), writes = new Set<Promise<unknown>>();
     const implied: Implied = { guard, signal: own.signal, writes: tenure.impliesGuard ? writes : undefined };
     const scope = [...this.#implied.getStore() ?? [], implied].filter((each) => each.writes);

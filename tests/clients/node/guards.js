@@ -126,7 +126,7 @@ test("a pool that a work has started fails during its loss, and not after its en
   await pool(() => client.put(name, ""));
 });
 
-test("a timer that writes across the release neither fails nor delays it for ever", async (name) => {
+test("a timer that writes across the release neither fails nor blocks it", async (name) => {
   const client = connect(), writes = [];
   let timer;
   await client.lock(name, async () => {
@@ -153,7 +153,7 @@ test("a lock in a request of a leader's server is not nested in the leadership",
   await assert.rejects(finish(), LockLostError);
 });
 
-test("a listener of the signal writes with its own work's guard, whoever reveals the loss", async (name) => {
+test("a listener of the signal writes with its own work's guard, even if other work reveals the loss", async (name) => {
   const client = connect(UNAWARE);
   let refusal;
   const { lock, finish } = await holding((work) => client.lock(name, (held) => {

@@ -57,7 +57,7 @@ final class Endpoint {
     address = dnsName.replaceAll("\\.$", "") + ":" + port;
   }
 
-  /** Returns the same name and port, with only this IP address for ever. */
+  /** Returns the same name and port, fixed to this IP address. */
   private Endpoint pinnedTo(InetAddress ip) {
     var pinned = new Endpoint(address, "");
     pinned.known = List.of(ip);

@@ -221,9 +221,13 @@ TEST_F(OneNameTest, DownSilentAndUnjoinedAddresses_CostLittleTime) {
   EXPECT_EQ(time_of_first_write(), Duration(0));
 }
 
-TEST_F(OneNameTest, AddressThatDropsPackets_GetsOnlyTheShortWait) {
+TEST_F(OneNameTest, AddressThatDropsPackets_IsWaitedForLikeADistantOne) {
   network().addresses["all:1"] = "member1:1," + std::string(PipeNetwork::kBlackHole);
-  EXPECT_LE(time_of_first_write(), milliseconds(50));
+  EXPECT_EQ(time_of_first_write(), milliseconds(500));
+  options.timeout = milliseconds(400);
+  EXPECT_EQ(time_of_first_write(), milliseconds(200));
+  network().addresses["all:1"] += ",member2:1";
+  EXPECT_EQ(time_of_first_write(), milliseconds(50));
 }
 
 TEST_F(OneNameTest, NameOfManyAddresses_CountsOnceForTheMajority) {

@@ -36,6 +36,7 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
       logins_(logins),
       dialer_(environment, options.tls, std::bind_front(&Directory::check_name, this)),
       changed_(std::move(changed)),
+      timeout_(options.timeout),
       stay_(options.stay),
       tasks_(*this) {
   for (const std::string& address : options.endpoints) {

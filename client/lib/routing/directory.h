@@ -138,7 +138,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // One round of asking each address of a name for its cluster.
   struct NameCheck {
     std::size_t pending = 0;
-    int answered_minus_silent = 0;  // of the addresses that have accepted the connection
+    std::size_t answered = 0;
     std::map<ClusterId, std::string> clusters = {};  // with an address of each
   };
 
@@ -241,6 +241,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool should_switch_cluster(const Endpoint& endpoint,
                              const Connection::LoginInfo& login_info) const;
   void forget_cluster();
+  Duration name_wait() const;
   bool cluster_check_passed();
   bool majority_in_cluster() const;
   void check_name(const std::string& name, const std::vector<std::string>& addresses);
@@ -285,6 +286,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   Logins& logins_;
   Dialer dialer_;
   std::function<void()> changed_;
+  const milliseconds timeout_;
   const bool stay_;               // leader_ is then always null
   std::uint64_t order_seed_ = 0;  // see rank()
   std::uint64_t passes_ = 1;      // the highest Connection::passed_over

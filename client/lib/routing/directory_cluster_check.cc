@@ -44,6 +44,7 @@ Status Directory::admit(const Endpoint& endpoint, const Connection& connection) 
     first_login_at_ = environment_.clock();
     wake_at(first_login_at_ + kWaitWithMajority);
     wake_at(first_login_at_ + kWaitWithoutMajority);
+    wake_at(first_login_at_ + name_wait());
     if (stay_) wake_at(first_login_at_ + kFirstPlaceWait);
   }
   return check_cluster(connection);
@@ -91,6 +92,12 @@ Status Directory::check_cluster(const Connection& connection) const {
                     connection.address());
 }
 
+// How long the first request waits for the other addresses of a name. One that drops packets, as a
+// dead one for IPv6 does, cannot be told from a distant cluster, and must not fail the request.
+Duration Directory::name_wait() const {
+  return std::min<Duration>(kWaitWithoutMajority, timeout_ / 2);
+}
+
 // Returns true once requests may be sent.
 bool Directory::cluster_check_passed() {
   if (check_passed_) return true;
@@ -107,16 +114,15 @@ bool Directory::cluster_check_passed() {
     return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
            !(has_leader && has_address(members_, endpoint->address));
   });
-  // An address that does not even connect, such as a dead one for IPv6, gets only the short wait.
   bool asking = false;
   bool agreed = majority_in_cluster();
   for (const auto& endpoint : endpoints_) {
     const NameCheck& check = *endpoint->name_check;
     asking |= check.pending > 0;
-    agreed &= check.pending == 0 || check.answered_minus_silent > 0;
+    agreed &= check.pending == 0 || check.answered > check.pending;
   }
-  if ((silent || asking) && waited < (agreed ? kWaitWithMajority : kWaitWithoutMajority))
-    return false;
+  if (silent && waited < (agreed ? kWaitWithMajority : kWaitWithoutMajority)) return false;
+  if (asking && waited < (agreed ? kWaitWithMajority : name_wait())) return false;
   return check_passed_ = true;
 }
 
@@ -145,11 +151,10 @@ rpc::Task<void> Directory::check_address(Endpoint& endpoint, std::string address
   try {
     auto dialling = dialer_.dial_at(endpoint.address, address).promise();
     const auto connection = co_await environment_.timer.timeoutAt(until, kj::mv(dialling));
-    --check->answered_minus_silent;
     // No password or token goes to an address that may be another cluster's.
     auto greeting = connection->greet(environment_, logins_.client_name()).promise();
     (void)co_await environment_.timer.timeoutAt(until, kj::mv(greeting));
-    check->answered_minus_silent += 2;
+    ++check->answered;
     const ClusterId cluster = connection->login_info().header.cluster;
     if (!cluster.is_zero()) check->clusters.emplace(cluster, address);
   } catch (const kj::Exception&) {

@@ -78,8 +78,13 @@ Result<QuotaList> list_in_force(const SettingStatus& setting) {
     return make_error(ErrorCode::kPermissionDenied, "only an administrator can change {}",
                       setting.name);
   }
-  if (!setting.value && (setting.differs || setting.members.empty()))
-    return make_error(ErrorCode::kInvalidArgument, "{}", difference_text(setting));
+  if (!setting.value && (setting.differs || setting.members.empty())) {
+    Error error = make_error(ErrorCode::kInvalidArgument, "{}", difference_text(setting));
+    // Only some of the members have applied another change yet.
+    if (std::ranges::contains(setting.members, "cluster", &SettingStatus::AtMember::source))
+      error.cause = ErrorCause::kSettingChanged;
+    return error;
+  }
   auto list = to_quota_list(setting.value ? *setting.value : setting.members.front().value);
   if (list) return *std::move(list);
   return make_error(ErrorCode::kInvalidArgument,

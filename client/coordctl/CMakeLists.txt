@@ -8,8 +8,8 @@ coord_library(coordctl_rights
           rights/yaml_tree.cc
   DEPS coordctl_text service_state PkgConfig::YAML)
 coord_library(coordctl_child
-  SOURCES process/child.cc process/hold_file.cc process/process_tree.cc process/signal_waiter.cc
-          process/terminal_loan.cc process/watchdog.cc
+  SOURCES process/child.cc process/enclosing_hold.cc process/process_tree.cc
+          process/signal_waiter.cc process/terminal_loan.cc process/watchdog.cc
   DEPS raft_base CapnProto::kj Threads::Threads)
 
 # The files that include CLI11 come first, so that they share one unity batch.

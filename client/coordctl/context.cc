@@ -191,6 +191,7 @@ Context::Variables Context::child_environment(Variables variables) {
   return variables;
 }
 
+// A descendant may be denied the token, so the description has only its hash.
 std::string Context::describe_hold(const Guard& guard) const {
   const Secret& token = has_password() ? lent_token_ : globals_.token;
   std::error_code ignored;
@@ -198,25 +199,28 @@ std::string Context::describe_hold(const Guard& guard) const {
   std::ostringstream text;
   text << std::quoted(guard.lock.name) << ' ' << guard.lock.election << ' ' << guard.token << ' '
        << (guard.shard ? std::int64_t{*guard.shard} : -1) << ' ' << std::quoted(certificate)
-       << std::quoted(globals_.user) << std::quoted(token.reveal());
+       << std::quoted(globals_.user) << std::hash<std::string_view>()(token.reveal());
   for (const std::string& endpoint : globals_.endpoints) text << std::quoted(endpoint);
   return text.str();
 }
 
 // Nothing if the hold has been released, or belongs to another login or cluster.
-std::optional<Guard> Context::guard_in(const HoldFile& hold) const {
-  std::istringstream text(hold.description().value_or(""));
+std::optional<Guard> Context::guard_in(const EnclosingHold& hold) const {
+  if (!hold.lasts()) return std::nullopt;
+  std::istringstream text(hold.description);
   Guard guard;
   std::uint64_t fencing_token = 0;
   std::int64_t shard = 0;
   std::string certificate;
   std::string user;
-  std::string token;
+  std::size_t token_hash = 0;
   text >> std::quoted(guard.lock.name) >> guard.lock.election >> fencing_token >> shard >>
-      std::quoted(certificate) >> std::quoted(user) >> std::quoted(token);
+      std::quoted(certificate) >> std::quoted(user) >> token_hash;
   guard.token = LockToken(fencing_token);
   if (shard >= 0) guard.shard = static_cast<std::uint32_t>(shard);
-  const bool same_user = has_password() ? user == globals_.user : token == globals_.token.reveal();
+  const bool same_user = has_password()
+                             ? user == globals_.user
+                             : token_hash == std::hash<std::string_view>()(globals_.token.reveal());
   std::error_code ignored;
   const bool same_certificate =
       certificate == globals_.tls.cert_file ||
@@ -230,11 +234,11 @@ std::optional<Guard> Context::guard_in(const HoldFile& hold) const {
 
 Status Context::with_guard(const Guard& given, const std::function<Status(const Guard&)>& write) {
   if (!given.is_none()) return write(given);
-  const std::vector<HoldFile> files = HoldFile::inherited();
+  const std::vector<EnclosingHold> inherited = EnclosingHold::inherited();
   while (true) {
-    std::vector<std::pair<const HoldFile*, Guard>> holds;  // innermost first
-    for (const HoldFile& file : files) {
-      if (auto guard = guard_in(file)) holds.emplace_back(&file, *std::move(guard));
+    std::vector<std::pair<const EnclosingHold*, Guard>> holds;  // innermost first
+    for (const EnclosingHold& hold : inherited) {
+      if (auto guard = guard_in(hold)) holds.emplace_back(&hold, *std::move(guard));
     }
     if (holds.empty()) return write(given);
     // A write carries only one guard, so the outer holds are checked before it.
@@ -249,7 +253,7 @@ Status Context::with_guard(const Guard& given, const std::function<Status(const 
     }
     if (status) status = write(holds.front().second);
     if (status || status.error().code != ErrorCode::kStaleToken) return status;
-    if (!holds.back().first->description()) continue;
+    if (!holds.back().first->lasts()) continue;
     Error error = status.error();
     error.message += "; the enclosing hold is lost, and only --unguarded writes without it";
     return error;

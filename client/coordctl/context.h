@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "client/coordctl/io/console.h"
-#include "client/coordctl/process/hold_file.h"
+#include "client/coordctl/process/enclosing_hold.h"
 #include "coord/client.h"
 #include "raft/base/error.h"
 
@@ -80,7 +80,7 @@ class Context final {
 
  private:
   Status load_login_file();
-  std::optional<Guard> guard_in(const HoldFile& hold) const;
+  std::optional<Guard> guard_in(const EnclosingHold& hold) const;
   Status with_guard(const Guard& given, const std::function<Status(const Guard&)>& write);
 
   Globals globals_;

@@ -16,7 +16,7 @@
 #include <optional>
 #include <utility>
 
-#include "client/coordctl/process/hold_file.h"
+#include "client/coordctl/process/enclosing_hold.h"
 #include "client/coordctl/process/process_tree.h"
 #include "client/coordctl/process/terminal_loan.h"
 #include "client/coordctl/process/watchdog.h"
@@ -152,13 +152,8 @@ class ForkedChild {
                                   Watchdog::Schedule schedule, milliseconds grace_max = kTimeMax) {
     ExecStrings command(options.command);
     auto added = options.environment;
-    std::optional<HoldFile> hold;
-    if (!options.hold.empty()) {
-      Result<HoldFile> created = HoldFile::create(options.hold);
-      if (!created) return created.error();
-      hold = std::move(created).value();
-      added.emplace_back(HoldFile::kVariable, hold->variable());
-    }
+    const bool guards = !options.hold.empty();
+    if (guards) added.emplace_back(EnclosingHold::kVariable, EnclosingHold::variable(options.hold));
     ExecStrings environment(environment_with(added));
     std::array<int, 2> channel{};
     if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel.data()) != 0) {
@@ -167,16 +162,16 @@ class ForkedChild {
     }
     const auto exec = [&] {
       ::close(channel[0]);
-      if (hold) HoldFile::set_owner(std::strchr(environment.last(), '=') + 1, ::getppid());
+      if (guards)
+        EnclosingHold::set_watchdog(std::strchr(environment.last(), '=') + 1, ::getppid());
       if (!options.has_input) ::dup2(::open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
       exec_command(signals, channel[1], command.get(), environment.get());
     };
-    auto watchdog = Watchdog::start(exec, schedule, std::min(options.grace, grace_max),
-                                    hold ? hold->file() : -1);
+    auto watchdog = Watchdog::start(exec, schedule, std::min(options.grace, grace_max));
     ::close(channel[1]);
     pid_t pid = 0;
     if (watchdog && ::read(channel[0], &pid, sizeof(pid)) == sizeof(pid)) {
-      return ForkedChild(std::move(watchdog).value(), pid, channel[0], std::move(hold));
+      return ForkedChild(std::move(watchdog).value(), pid, channel[0]);
     }
     ::close(channel[0]);
     if (!watchdog) return watchdog.error();
@@ -190,7 +185,6 @@ class ForkedChild {
 
   pid_t pid() const { return pid_; }
   Watchdog& watchdog() const { return *watchdog_; }
-  std::optional<HoldFile>& hold() { return hold_; }
   // Starts the command, unless it is already due for SIGTERM. Sets `lost` and `failure`.
   ChildResult start_in_time(Deadlines& deadlines) {
     if (deadlines.schedule().term_at <= Watchdog::now()) {
@@ -219,9 +213,8 @@ class ForkedChild {
     ::close(channel_);
   }
 
-  ForkedChild(std::unique_ptr<Watchdog> watchdog, pid_t pid, int channel,
-              std::optional<HoldFile> hold)
-      : watchdog_(std::move(watchdog)), pid_(pid), channel_(channel), hold_(std::move(hold)) {}
+  ForkedChild(std::unique_ptr<Watchdog> watchdog, pid_t pid, int channel)
+      : watchdog_(std::move(watchdog)), pid_(pid), channel_(channel) {}
 
   // Runs in the child, between fork() and exec(): nothing here may allocate or lock.
   [[noreturn]] static void exec_command(const SignalWaiter& signals, int channel, char** command,
@@ -242,7 +235,6 @@ class ForkedChild {
   std::unique_ptr<Watchdog> watchdog_;
   pid_t pid_;
   int channel_;
-  std::optional<HoldFile> hold_;
 };
 
 namespace {
@@ -359,7 +351,6 @@ class RunningChild {
 
   void leave_descendants() {
     daemons_may_stay_ = true;
-    if (process_.hold()) process_.hold()->end();
     ::kill(watchdog_.pid(), SIGKILL);
   }
 
@@ -577,7 +568,6 @@ Children::~Children() = default;
 void Children::start(ChildOptions options, Done done) {
   Child& child = children_.emplace_back(signals_, std::move(options), std::move(done));
   if (child.process) {
-    child.process->hold().reset();  // no descendant stays, and thousands of files would add up
     for (const int signal : signals_.take_messages()) signal_commands(signal);
     child.result = child.process->start_in_time(child.deadlines);
     child.started = true;

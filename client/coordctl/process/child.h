@@ -44,7 +44,7 @@ struct ChildOptions {
   std::optional<milliseconds> max_time = {};
   // Applies when the command exits by itself with a code other than 0.
   Survivors after_failure = Survivors::kAll;
-  std::string hold = {};  // the description for a HoldFile; empty: none
+  std::string hold = {};  // the description for an EnclosingHold; empty: none
 };
 
 // ChildOptions::notice for a session: long enough for most commands to clean up, short enough to

@@ -90,6 +90,11 @@ void for_each_process(Visit visit) {
 
 }  // namespace
 
+std::optional<std::uint64_t> start_time(pid_t pid) {
+  const auto stat = read_stat(pid);
+  return stat && !stat->zombie ? std::optional(stat->started) : std::nullopt;
+}
+
 bool ignores_hangup(pid_t pid) {
   const auto stat = read_stat(pid);
   return stat && stat->ignores_hangup;

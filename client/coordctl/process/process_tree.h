@@ -15,6 +15,8 @@
 
 namespace coord::ctl {
 
+// In clock ticks since boot. Nothing for a zombie, or if /proc does not show the process.
+std::optional<std::uint64_t> start_time(pid_t pid);
 // Also works for a zombie. False if /proc does not show the process.
 bool ignores_hangup(pid_t pid);
 // Sends SIGTERM, and SIGCONT so that a stopped process can handle it.

@@ -74,7 +74,7 @@ void close_files(unsigned first, unsigned last) {
 class WatchdogProcess {
  public:
   WatchdogProcess(WatchdogMemory& memory, int channel, const std::function<void()>& exec,
-                  milliseconds grace, int kept_file)
+                  milliseconds grace)
       : memory_(memory),
         channel_(channel),
         grace_(nanoseconds(grace).count()),
@@ -83,12 +83,8 @@ class WatchdogProcess {
     // Survive a kill of all processes named coordctl.
     ::prctl(PR_SET_NAME, "coord-watchdog");
     // Inherited sockets would keep coordctl's connections open after coordctl has died.
-    int first = 0;
-    for (const int kept : {std::min(channel, kept_file), std::max(channel, kept_file)}) {
-      if (kept > first) close_files(static_cast<unsigned>(first), static_cast<unsigned>(kept) - 1);
-      first = kept + 1;
-    }
-    close_files(static_cast<unsigned>(first), UINT_MAX);
+    if (channel > 0) close_files(0, static_cast<unsigned>(channel) - 1);
+    close_files(static_cast<unsigned>(channel) + 1, UINT_MAX);
     sigset_t all;
     sigfillset(&all);
     signals_ = ::signalfd(-1, &all, SFD_NONBLOCK);
@@ -206,8 +202,7 @@ std::int64_t Watchdog::now() {
 }
 
 Result<std::unique_ptr<Watchdog>> Watchdog::start(const std::function<void()>& exec,
-                                                  Schedule schedule, milliseconds grace,
-                                                  int kept_file) {
+                                                  Schedule schedule, milliseconds grace) {
   void* const shared = ::mmap(nullptr, sizeof(WatchdogMemory), PROT_READ | PROT_WRITE,
                               MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   if (shared == MAP_FAILED) return cannot_start(errno);
@@ -223,7 +218,7 @@ Result<std::unique_ptr<Watchdog>> Watchdog::start(const std::function<void()>& e
   sigfillset(&all);
   ::pthread_sigmask(SIG_SETMASK, &all, &before);
   watchdog->pid_ = ::fork();
-  if (watchdog->pid_ == 0) WatchdogProcess(memory, channel[1], exec, grace, kept_file).run();
+  if (watchdog->pid_ == 0) WatchdogProcess(memory, channel[1], exec, grace).run();
   error = errno;
   ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
   ::close(channel[1]);

@@ -37,10 +37,8 @@ class Watchdog final {
   // `exec` runs in the watchdog's child, which leads a new process group and has all signals
   // blocked. It must not return, allocate or lock.
   // `grace`: the time from SIGTERM to SIGKILL if this process dies, unless kill_at comes first.
-  // `kept_file` stays open in the watchdog, under the same number; -1: none.
   static Result<std::unique_ptr<Watchdog>> start(const std::function<void()>& exec,
-                                                 Schedule schedule, milliseconds grace,
-                                                 int kept_file);
+                                                 Schedule schedule, milliseconds grace);
   ~Watchdog();
   Watchdog(const Watchdog&) = delete;
   Watchdog& operator=(const Watchdog&) = delete;

@@ -138,7 +138,7 @@ TEST_F(CoordctlGuards, WriteThatTheReleaseOvertakes_IsSentAgain) {
   out("cat >work",
       "touch ready; sh await go\n"
       "setsid sh -c 'coordctl put k v & echo $! >pid; wait $!; echo $? >code; touch done' &\n"
-      "until ls -l /proc/$(cat pid)/fd | grep -q coord-hold; do sleep 0.02; done\n"
+      "until ls -l /proc/$(cat pid)/fd | grep -q socket; do sleep 0.02; done\n"
       "kill -STOP $(cat pid); touch stopped");
   Process holder = start("coordctl lock l --ttl 10m -- sh work");
   ASSERT_TRUE(appears("ready"));
@@ -165,10 +165,17 @@ TEST_F(CoordctlGuards, Trap_IsStillGuarded_AfterCoordctlIsKilled) {
   EXPECT_EQ(out("cat code"), "5\n");
 }
 
-TEST_F(CoordctlGuards, FileWithAnotherNonce_ImpliesNoGuard) {
-  EXPECT_EQ(after_a_loss(
-                lock_, std::string("COORDCTL_HOLDS=${COORDCTL_HOLDS%:*}:0123456789abcdef ") + kPut),
-            "0\n");
+TEST_F(CoordctlGuards, WatchdogWithAnotherStartTime_ImpliesNoGuard) {
+  const std::string changed =
+      R"(COORDCTL_HOLDS=$(printf %s "$COORDCTL_HOLDS" | sed 's/ [0-9]/&0/') )";
+  EXPECT_EQ(after_a_loss(lock_, changed + kPut), "0\n");
+}
+
+// As for another user, the kernel denies a new user namespace the files of the watchdog.
+TEST_F(CoordctlGuards, CommandWithoutTheRightsOfCoordctl_IsGuarded) {
+  const std::string put = std::string("unshare --user ") + kPut;
+  EXPECT_EQ(out("coordctl lock l -- " + put), "0\n");
+  EXPECT_EQ(after_a_loss(lock_, put), "5\n");
 }
 
 TEST_F(CoordctlGuards, NextHolder_StartsWhenTheCommandHasEnded_AfterABreakOrAKill) {

@@ -6,6 +6,7 @@ import functools
 import http.client
 import os
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from harness import ENVIRONMENT, Cluster, Member, eventually, skip
@@ -47,6 +48,9 @@ class EtcdMember(Member):
 
 class Etcd(Cluster):
     member_type = EtcdMember
+
+    def __init__(self, size: int = 3, flags: Sequence[str] = (), parent: Path | None = None) -> None:
+        super().__init__(size, flags, parent, from_file=False)
 
     @property
     def member_list(self) -> str:

@@ -57,6 +57,8 @@ class Keys(unittest.TestCase):
         # A rate limit's counter, and a refund to it.
         self.shell("coordctl increment rate/ada --by 20 --ttl 2h; coordctl increment rate/ada --by -1")
         self.assertEqual(self.state("rate/ada"), ("19", 0, 2))
+        self.shell(r"coordctl txn <<< $'then\nincrement rate/ada'")
+        self.assertEqual(self.state("rate/ada"), ("20", 0, 2))
         self.shell("coordctl put rate/bob 1 --ttl 8s; coordctl increment rate/bob")
         eventually("the counter expires", lambda: self.shell("coordctl get rate/bob --count") == "0\n")
 
@@ -73,9 +75,9 @@ class Keys(unittest.TestCase):
         self.shell(f"{ann} lease revoke {lease}")
         self.assertEqual(self.shell(f"{bob} get count/ --prefix"), "")
 
-    def test_put_cas_and_a_transactions_increment_make_a_key_permanent(self):
+    def test_put_and_cas_make_a_key_permanent(self):
         lease = self.shell("coordctl lease grant 1h").strip()
-        for write in "put n 2", "cas n --expect 1 --set 2", r"txn <<< $'then\nincrement n'":
+        for write in "put n 2", "cas n --expect 1 --set 2":
             for expiry in "--ttl 1h", f"--lease {lease}":
                 self.shell(f"coordctl put n 1 {expiry}; coordctl {write}")
                 self.assertEqual(self.state("n"), ("2", 0, 0), write)

@@ -179,7 +179,7 @@ class Archive(unittest.TestCase):
         self.cluster.coordctl("import", stdin="".join(f'{{"key": "a/{n}", "value": "v"}}\n' for n in range(20_000)))
         before = self.put("other")
         done = self.ctl("del", "a/", "--prefix")
-        self.assertIn("--at TIME", done.stderr)
+        self.assertIn(f"--rev {before}\n", done.stderr)
         self.await_archived(last := int(done.stdout.split()[-1]))
         self.assertIn(f"replay revision {before},", self.replay("--rev", last - 1, check=False).stderr)
         self.assertEqual([len(self.exported("--rev", each)) for each in (before, last)], [20_001, 1])

@@ -115,7 +115,7 @@ class Leases:
         answer = self._acquire(lease, name)
         if answer.get("code") == "lockBusy":
             require(old_token, f"lock {name} is busy, and was never granted")
-            self.client.write("DELETE", f"locks/{name}", {"break": 1, "token": old_token},
+            self.client.write("DELETE", f"locks/{name}", {"break": 1, "skip_delay": 1, "token": old_token},
                               expected=["lockNotHeld", "lockNotFound", "staleToken"])
             self.holders[name] = (holder := None, old_token)
             answer = self._acquire(lease, name)

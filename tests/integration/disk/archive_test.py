@@ -460,12 +460,11 @@ class Archive(unittest.TestCase):
         self.await_archived(1)
         self.put("config/a", "right")
         self.put("config/b", "right")
-        before = self.json("history", "config/b")["revision"]
         self.shell("coordctl del config/ --prefix --yes; coordctl put config/b newer; coordctl put other newer")
         self.await_archived(later := self.put("unrelated"))
         self.ctl("compact", later)
         find, export, bring_back = blocks_of("disasters.md", "I deleted the wrong keys")
-        self.shell(find + re.sub(r"--rev \S+", f"--rev {before}", export) + bring_back)
+        self.shell(find + export + bring_back)
         self.assertEqual(self.shell("coordctl get config/a; coordctl get config/b; coordctl get other").split(),
                          ["right", "right", "newer"])
 

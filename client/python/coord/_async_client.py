@@ -59,7 +59,7 @@ class _Handle(Handle):
             self._calls.close()
         if not calls_run:
             return await self.release()
-        assert self._timer
+        assert self._timer and self._calls
         self._timer.close()
         self._hold.ended = True  # a thread may check nothing but `held`
         with self._reporting_loss():

@@ -78,8 +78,9 @@ class Upgrade : public testing::TestWithParam<const char*> {
                 written_.answer("keys-at-" + revision));
     // Without the times, and the fields that the old version lacked, which must have their
     // defaults.
-    const std::regex of_locks(R"re("since":"[^"]*",|"permits":1,|,"delayed":\[\]|)re"
-                              R"re(,"mode":"\w+","take":1,"name_count":1,"delay_ms":0)re");
+    const std::regex of_locks(
+        R"re("since":"[^"]*",|"permits":1,|,"delayed":\[\]|,"stopping":false|)re"
+        R"re(,"mode":"\w+","take":1,"name_count":1,"delay_ms":0)re");
     EXPECT_EQ(std::regex_replace(ask({"lock", "--list"}), of_locks, ""), written_.answer("locks"));
     const std::regex of_leases(R"re("remaining_ms":[0-9]*,|,"owner":null|,"waiting":\[.*?\])re");
     EXPECT_EQ(std::regex_replace(ask({"lease", "list"}), of_leases, ""), written_.answer("leases"));

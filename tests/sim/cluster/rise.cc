@@ -135,7 +135,10 @@ void Rise::observe(const Member& member) {
   if (member.server().state().level() < service::kServingLevel) {
     const raft::LogId last = node.status().last;
     // Its first entry is empty.
-    if (proposals.last.index.is_zero()) proposals.last = last;
+    if (proposals.last.index.is_zero()) {
+      proposals.last = last;
+      proposals.is_joint = node.status().configuration.is_joint();
+    }
     while (proposals.last.index < last.index) {
       proposals.last.index = Index(proposals.last.index.value() + 1);
       proposals.unchecked.push_back(proposals.last.index);
@@ -153,6 +156,9 @@ void Rise::check_proposals(const Member& member, Proposals& proposals) {
   for (; !proposals.unchecked.empty(); proposals.unchecked.pop_front()) {
     const auto entry = member.written_entry(proposals.unchecked.front());
     if (!entry || entry->id.term != proposals.last.term) return;
+    // Raft completes that change by itself, with an entry that every version understands.
+    if (entry->type == raft::EntryType::kConfiguration && std::exchange(proposals.is_joint, false))
+      continue;
     const auto bytes = entry->payload.span();
     if (entry->type == raft::EntryType::kCommand) {
       capnp::FlatArrayMessageReader message(kj::arrayPtr(

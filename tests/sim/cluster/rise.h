@@ -31,6 +31,7 @@ class Rise {
   struct Proposals {
     raft::LogId last;
     std::deque<Index> unchecked;  // they are read from the log, once they are written
+    bool is_joint = false;        // a change of the voters that an earlier leader has begun
   };
   void check_proposals(const Member& member, Proposals& proposals);
 

@@ -85,7 +85,7 @@ def lease_gains_time(life: Life) -> None:
 
 def second_holder(life: Life) -> None:
     life.leases.lock(life.leases.grant(600, renew=False), "a")
-    life.client.write("DELETE", "locks/a", {"break": 1, "token": life.leases.token})
+    life.client.write("DELETE", "locks/a", {"break": 1, "skip_delay": 1, "token": life.leases.token})
     life.leases.lock(life.leases.grant(600, renew=False), "a")
 
 

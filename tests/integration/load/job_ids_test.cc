@@ -82,9 +82,17 @@ class JobCaller {
   std::uint64_t revision_ = 0;
 };
 
-// After a restart, so that the buffers of the writes do not count.
+// After a restore, so that the log and the buffers of the writes do not count.
 std::uint64_t resting_kib(Cluster& cluster) {
+  const TemporaryDirectory folder;
+  const std::string backup = folder.path() / "backup";
+  EXPECT_EQ(cluster.ctl({"snapshot", "save", backup}).exit_code, 0);
   EXPECT_EQ(cluster.terminate(0), 0);
+  cluster.wipe(0);
+  const RunResult restored =
+      cluster.ctl({"snapshot", "restore", backup, "--data-dir", cluster.data_directory(0), "--name",
+                   cluster.name(0), "--initial-cluster", cluster.member_list()});
+  EXPECT_EQ(restored.exit_code, 0) << restored.err;
   cluster.start(0);
   cluster.wait_until_serving();
   std::ifstream status(fmt::format("/proc/{}/status", cluster.process(0).pid()));
@@ -99,9 +107,14 @@ std::uint64_t resting_kib(Cluster& cluster) {
 TEST(JobIds, OldOnesAreAnsweredAsFastAsNewOnes_AndTakeNoMemory) {
   const char* const scale = std::getenv("COORD_LARGE_SCALE");
   const std::uint64_t ids = 100'000 * (scale == nullptr ? 1 : std::stoull(scale));
-  Cluster cluster({.members = 1, .extra_flags = {"--log-bytes-kept", "0"}});
+  Cluster cluster({.members = 1});
   cluster.start_all();
   cluster.wait_until_serving();
+  // Any state of more than 64 MiB is scrubbed in the background, so both sizes must exceed that.
+  std::string ballast;
+  for (int i = 0; i < 700; ++i)
+    ballast += fmt::format(R"({{"key": "{}", "value": "{:x>100000}"}}{})", i, "", '\n');
+  ASSERT_EQ(cluster.ctl({"import"}, ballast).exit_code, 0);
   JobCaller(cluster).run(0, 1000);
   const std::uint64_t few_kib = resting_kib(cluster);
   JobCaller(cluster).run(1000, ids);

@@ -65,7 +65,8 @@ TEST_F(Cert, Certificates_PassStrictVerification_OnlyForTheirPurposeAndHosts) {
 
 // The certificate names only the host, as it may for a restored cluster beside its original.
 TEST_F(Cert, NameWithTheAddressesOfTwoClusters_IsRefused_OverTls) {
-  if (sh("grep -q '^0*1 ' /proc/net/if_inet6").exit_code != 0) GTEST_SKIP() << "needs ::1";
+  // Only "localhost" has two addresses without a resolver, and the second one is ::1.
+  if (sh("grep -q '^0*1 ' /proc/net/if_inet6").exit_code != 0) GTEST_SKIP() << "no IPv6";
   out("coordctl cert issue pki --member local --host localhost");
   const std::vector<std::string> tls = {"--tls-ca",   path("pki/ca.crt"),
                                         "--tls-cert", path("pki/local.crt"),

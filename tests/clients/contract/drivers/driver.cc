@@ -150,7 +150,9 @@ struct Stubborn {
                            claim.report("saved", error_of(result));
                          });
       }
-      std::this_thread::sleep_for(ttl / 100);  // stands for the rest of the work
+      // Lets the writes start. The row delays their responses, so they are in flight at the
+      // release.
+      std::this_thread::sleep_for(ttl / 100);
     }
     claim.report("stopped", "");
   }

@@ -559,6 +559,7 @@ struct Origin {
   etcd @4 :Bool;              # it came by etcd's protocol, whose default size limits are higher
   tree @5 :Bool;              # it came by ZooKeeper's protocol, which alone may write nodes
   ids @6 :List(Nodes.AclId);  # for the ACLs of nodes
+  certificate @7 :Data;       # of a login by a common name: see login_certificate.h
 }
 
 struct LoggedWrites {
@@ -752,6 +753,7 @@ struct UndecidedRenewals {
   tokenHash @2 :Data;
   passwordHash @3 :Data;      # the one that a login without a token has matched
   byDefault @4 :Bool;         # `user` is the default user of a port
+  certificate @5 :Data;       # as in Origin
 }
 struct RenewResult {
   union {
@@ -1067,6 +1069,34 @@ interface Maintenance {
   # the caller has stored, for monitoring. Errors: compacted (this member no longer has the next
   # entry), wrongCluster (`cluster` is another one and not 0, or the log never had that entry).
   # Index 0 with a `cluster` means that an existing archive has lost entries, which a metric shows.
+
+  logins @12 (user :Text, reconnect :Bool, deadlineMs :UInt32)
+         -> (header :Header, logins :UserLogins, missing :List(MissingMember), failure :Failure);
+  # The certificates with which a user, or with an empty name any user, is connected. Covers all
+  # members, and needs no quorum. With `reconnect`, the members then close those connections, about
+  # 200 a second, so that the clients dial again with their current files.
+}
+
+struct LoginCertificate {
+  fingerprint @0 :Text;       # the first 32 hex digits of its SHA-256, in lower case
+  issuedMs @1 :UInt64;        # since 1970: see login_certificate.h
+  expiresMs @2 :UInt64;
+  issuer @3 :Text;
+}
+
+struct UserLogins {
+  logins @0 :List(Connected); # by user and then by age, at most 1,000
+  more @1 :Bool;
+  leaving @2 :UInt64;         # the connections that a `reconnect` has yet to close
+  cutOffMs @3 :UInt64;        # of the named user: see AuthChange.revokeLogins. 0: none
+  struct Connected {
+    user @0 :Text;
+    identity @1 :Text;        # empty: the common name logs in
+    certificate @2 :LoginCertificate;
+    kept @3 :Bool;            # a revocation has spared it
+    connections @4 :UInt64;
+    hosts @5 :List(Text);     # the IP addresses of those, at most 32
+  }
 }
 
 struct LogEntry {
@@ -1306,8 +1336,8 @@ struct AuthChange {
     enable @0 :Void;          # needs a user with the right `admin`; the last one cannot lose it
     disable @1 :Void;
     addUser @2 :Account;
-    setPassword @3 :Account;  # ends the user's logins; users who know theirs may change it
-    removeUser @4 :Text;
+    setPassword @3 :Account;  # ends the user's tokens; users who know theirs may change it
+    removeUser @4 :Text;      # from level 10 on it also revokes the logins, for the name's next user
     grantRole @5 :Grant;
     revokeRole @6 :Grant;
     addRole @7 :Text;
@@ -1316,6 +1346,20 @@ struct AuthChange {
     unsetRules @10 :RoleInfo; # removes the role's rules with the same right and range
     addIdentity @11 :Binding; # from feature level 7 on; invalidArgument if another user has it
     removeIdentity @12 :Binding;  # ends the logins that it made
+    revokeLogins @13 :Revocation;
+    # From level 10 on: sets the user's cut-off to now. A certificate that was issued until then no
+    # longer logs in by its common name. Fails if that would end the caller's own login.
+    restoreLogins @14 :Text;  # from level 10 on: clears the cut-off of a name
+  }
+  cutOff @15 :CutOffOptions;  # for removeUser and revokeLogins
+  struct CutOffOptions {
+    clockMs @0 :UInt64;       # the caller's wall clock. A cut-off follows it, up to an hour ahead
+    omit @1 :Bool;            # removeUser sets no cut-off
+  }
+  struct Revocation {
+    user @0 :Text;
+    kept @1 :List(LoginCertificate);  # at most 8, none of them revoked. Their first two fields count
+    keepPassword @2 :Bool;    # otherwise the password is removed, which ends its tokens
   }
   struct Binding {
     user @0 :Text;
@@ -1351,8 +1395,9 @@ interface Auth {
   # Invalidates this connection's token.
   change @3 (change :AuthChange, deadlineMs :UInt32, ensure :Bool, refuseGain :Bool)
          -> (header :Header, unconfirmed :List(Text), failure :Failure, existed :Bool,
-             passwordChanged :Bool);
+             passwordChanged :Bool, cutOffMs :UInt64);
   # Returns when every member that responds has applied the change. `unconfirmed` names the others.
+  # `cutOffMs` is that of the name after addUser or revokeLogins, or the one that removeUser has set.
   # With `ensure`, addUser accepts a user who `existed`, and sets the password if it differs.
   # With `refuseGain`, revokeRole and removeRole fail if a user would gain a right, because the role
   # denies it.

@@ -47,6 +47,7 @@ struct Command {
   # From level 10 on, for the `raiseLevel` that founds a cluster: if the state is empty, its numbers
   # start from `stampMs`, like those of a restored one.
   startsFromClock @22 :Bool;
+  certificate @23 :Data;      # from level 10 on, for `writes` and `auth`: as in Api.Origin
 }
 
 struct AuthCommand {

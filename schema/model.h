@@ -59,6 +59,7 @@ inline constexpr std::uint16_t kFingerprintLevel = 10;
 inline constexpr std::uint16_t kKeptExpiryLevel = 10;
 inline constexpr std::uint16_t kDeleteSpansLevel = 10;
 inline constexpr std::uint16_t kClockStartLevel = 10;
+inline constexpr std::uint16_t kCutOffLevel = 10;
 
 // The oldest version that runs beside this one at a level, or else the first that supports it.
 constexpr const char* oldest_version(std::uint16_t level) {

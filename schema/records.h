@@ -57,6 +57,31 @@ struct MissingMember {
   Error error = {};  // kUnreachable, or its own
 };
 
+// A client's certificate. Times are since 1970.
+struct LoginCertificate {
+  std::string fingerprint = {};  // the first 32 hex digits of its SHA-256
+  std::uint64_t issued_ms = 0;   // if Coord did not issue it: its notBefore
+  std::uint64_t expires_ms = 0;
+  std::string issuer = {};
+};
+
+struct ConnectedLogin {
+  std::string user = {};
+  std::string identity = {};  // empty: the common name logs in
+  LoginCertificate certificate = {};
+  bool kept = false;  // a revocation has spared it
+  std::uint64_t connections = 0;
+  std::vector<std::string> hosts = {};  // at most 32
+};
+
+struct UserLogins {
+  std::vector<ConnectedLogin> logins = {};  // by user, and then the oldest first
+  bool more = false;                        // than the 1,000 that are listed
+  std::uint64_t leaving = 0;                // connections that are about to be closed
+  std::uint64_t cut_off_ms = 0;  // of the named user: earlier certificates are revoked. 0: none
+  std::vector<MissingMember> missing = {};
+};
+
 // Kinds and causes are listed in coordd's manual. Later versions may add some.
 struct ClusterEvent {
   std::uint64_t time_ms = 0;  // since 1970

@@ -121,6 +121,33 @@ inline MissingMember to_missing_member(schema::MissingMember::Reader member) {
   return {MemberId(member.getId()), to_string(member.getName()), decode(member.getFailure())};
 }
 
+inline void encode_certificate(const LoginCertificate& in, schema::LoginCertificate::Builder out) {
+  out.setFingerprint(to_text(in.fingerprint));
+  out.setIssuedMs(in.issued_ms);
+  out.setExpiresMs(in.expires_ms);
+  out.setIssuer(to_text(in.issuer));
+}
+
+inline ConnectedLogin to_connected_login(schema::UserLogins::Connected::Reader in) {
+  const auto certificate = in.getCertificate();
+  return {.user = to_string(in.getUser()),
+          .identity = to_string(in.getIdentity()),
+          .certificate = {to_string(certificate.getFingerprint()), certificate.getIssuedMs(),
+                          certificate.getExpiresMs(), to_string(certificate.getIssuer())},
+          .kept = in.getKept(),
+          .connections = in.getConnections(),
+          .hosts = to_strings(in.getHosts())};
+}
+
+inline UserLogins to_user_logins(schema::Maintenance::LoginsResults::Reader in) {
+  const auto all = in.getLogins();
+  return {.logins = decode_all(all.getLogins(), to_connected_login),
+          .more = all.getMore(),
+          .leaving = all.getLeaving(),
+          .cut_off_ms = all.getCutOffMs(),
+          .missing = decode_all(in.getMissing(), to_missing_member)};
+}
+
 inline UserInfo to_user_info(schema::UserInfo::Reader user) {
   return {to_string(user.getName()), to_strings(user.getRoles()), user.getHasPassword(),
           to_strings(user.getIdentities())};

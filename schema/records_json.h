@@ -79,6 +79,21 @@ inline void write_missing_member(JsonWriter& json, const MissingMember& member) 
   json.text("error", to_string(member.error.code)).text("message", member.error.message);
 }
 
+inline void write_connected_login(JsonWriter& json, const ConnectedLogin& login) {
+  const LoginCertificate& certificate = login.certificate;
+  json.label("user", login.user).optional_text("identity", login.identity);
+  json.text("fingerprint", certificate.fingerprint).text("issuer", certificate.issuer);
+  json.optional_time("issued", certificate.issued_ms);
+  json.optional_time("expires", certificate.expires_ms).boolean("kept", login.kept);
+  json.number("connections", login.connections).texts("hosts", login.hosts);
+}
+
+inline void write_user_logins(JsonWriter& json, const UserLogins& all) {
+  json.objects("logins", all.logins, write_connected_login).boolean("more", all.more);
+  json.optional_time("cut_off", all.cut_off_ms);
+  json.objects("missing", all.missing, write_missing_member);
+}
+
 inline void write_cluster_event(JsonWriter& json, const ClusterEvent& event) {
   json.optional_time("time", event.time_ms).label("kind", event.kind);
   json.optional_label("member", event.member).optional_label("cause", event.cause);

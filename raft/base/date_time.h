@@ -1,12 +1,19 @@
 // Points in time as text. The numbers are milliseconds since 1970.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
 
 namespace coord {
+
+// Inline, so that the pure libraries link no clock.
+inline std::uint64_t unix_time_ms() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return static_cast<std::uint64_t>(now / std::chrono::milliseconds(1));
+}
 
 // "2026-01-31T23:59:59.123Z"
 std::string format_time(std::uint64_t ms);

@@ -104,6 +104,7 @@ enum class ErrorCause : std::uint16_t {
   kWouldGainRight = 13,      // kInvalidArgument: see refuseGain in schema/coord.capnp
   kSettingChanged = 14,      // kInvalidArgument: see ExpectedSetting there
   kPartialDelete = 15,       // kInvalidArgument: see Read.wholeDeletes there
+  kCertificateRevoked = 16,  // kUnauthenticated
   // kOverloaded: where the request waited or was refused. See service/admission/README.md.
   kLogins = 32,
   kConnections = 33,

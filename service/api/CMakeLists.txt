@@ -43,6 +43,8 @@ coord_library(
     admin/archive_calls.cc
     users/auth_calls.cc
     users/auth_commit.cc
+    users/certificate_logins.cc
+    users/login_calls.cc
     users/first_admin.cc
     tree/sasl_login.cc
     admin/leadership_transfer.cc

@@ -81,6 +81,14 @@ using CloseCall =
 rpc::Task<void> serve_activity(Context& api, Flow& flow, ActivityCall call, CallerPtr caller);
 rpc::Task<void> serve_close(Context& api, Flow&, CloseCall call, CallerPtr caller);
 
+// --- login_calls.cc ------------------------------------------------------------------------------
+
+using LoginsCall =
+    capnp::CallContext<schema::Maintenance::LoginsParams, schema::Maintenance::LoginsResults>;
+
+// For a client this covers the cluster, and for a member only this one.
+rpc::Task<void> serve_logins(Context& api, Flow& flow, LoginsCall call, CallerPtr caller);
+
 // --- setting_calls.cc ----------------------------------------------------------------------------
 
 using ChangeSettingCall = capnp::CallContext<schema::Maintenance::ChangeSettingParams,

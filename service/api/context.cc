@@ -9,6 +9,7 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/tree/hub.h"
+#include "service/api/users/certificate_logins.h"
 #include "service/api/writes/releases.h"
 #include "service/api/writes/stored_reads.h"
 #include "service/auth/issuers.h"
@@ -134,6 +135,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                                 [this](const std::string& line) { deps.process.inform(line); },
                                 warning_log(deps), deps.post, deps.run})),
       gate({deps.state, deps.node, barrier, client_quotas, audit, *issuers, deps.clock}),
+      certificate_logins(std::make_shared<CertificateLogins>(*this)),
       throttle(deps.clock.now, deps.random),
       passwords(options.password_cost, {deps.post, deps.run, deps.random}),
       sasl(std::make_shared<Sasl>(
@@ -315,6 +317,7 @@ void Context::on_proposal(const Bytes& command) {
 void Context::after_apply() {
   locks.after_apply();
   prefix_quotas.after_apply();
+  certificate_logins->follow_rules();
 }
 
 rpc::Task<Result<Index>> Context::read_index(Duration timeout) {

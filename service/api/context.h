@@ -53,6 +53,7 @@
 
 namespace coord::service {
 
+class CertificateLogins;
 class ClientActivity;
 class Prefetcher;
 class Sasl;
@@ -191,6 +192,7 @@ struct Context {
   AuditLog audit;
   std::shared_ptr<Issuers> issuers;
   Gate gate;
+  std::shared_ptr<CertificateLogins> certificate_logins = {};
   LoginThrottle throttle;
   Passwords passwords;
   std::shared_ptr<Sasl> sasl;

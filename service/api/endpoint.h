@@ -6,16 +6,19 @@
 #pragma once
 
 #include <kj/async.h>
+#include <kj/common.h>
 
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "schema/records.h"
 #include "service/admission/pools.h"
 #include "service/admission/request_limits.h"
 #include "service/api/direct_calls.h"
@@ -34,6 +37,9 @@ struct ClientLink {
   // The connection closes once both hold. Its client then connects again with its current files.
   std::function<bool()> ends_with_certificate = [] { return false; };
   bool certificate_expired = false;
+  // The connection will be closed within seconds. Its protocol should end it between requests.
+  bool is_leaving = false;
+  std::function<void()> on_leaving = {};
 };
 
 // The description of one client's connection.
@@ -48,6 +54,8 @@ struct ClientPeer {
   std::string certificate_name = {};     // the common name of a verified client certificate
   std::string certificate_subject = {};  // its whole subject name
   std::vector<std::string> certificate_uris = {};  // as in rpc::Certificate
+  // Null unless it may log in. Shared, because a connection has several copies of this.
+  std::shared_ptr<const LoginCertificate> certificate = {};
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
   // It has no verified certificate, its port is bound beyond loopback, and the member is not
@@ -71,6 +79,15 @@ struct ClientPeer {
     if (link != nullptr) link->protocol = literal;
   }
 };
+
+// Sets ClientLink::on_leaving until the result is destroyed. The link may be null.
+[[nodiscard]] inline auto when_leaving(std::shared_ptr<ClientLink> link,
+                                       std::function<void()> end) {
+  if (link != nullptr) link->on_leaving = std::move(end);
+  return kj::defer([link = std::move(link)] {
+    if (link != nullptr) link->on_leaving = nullptr;
+  });
+}
 
 // A member that drains waits for the next request of a connection that was used this recently.
 // Closing the connection instead could hit that request on the wire.

@@ -97,6 +97,7 @@ void AuditLog::add(const AuditRecord& record, const Status& outcome) {
   json.text("user", truncated(record.user, kAuditNameBytesMax));
   json.text("address", truncated(record.address, kAuditNameBytesMax));
   json.text("what", truncated(record.what, kAuditTextBytesMax));
+  if (!record.certificate.empty()) json.text("certificate", record.certificate);
   if (outcome.ok()) {
     json.text("outcome", "ok");
   } else {

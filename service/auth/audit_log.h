@@ -34,6 +34,7 @@ struct AuditRecord {
   std::string_view user;
   std::string_view address;
   std::string_view what;
+  std::string_view certificate = {};  // of a login by a certificate: its fingerprint
 };
 
 class AuditLog final {

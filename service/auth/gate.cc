@@ -20,7 +20,10 @@ constexpr std::size_t kCatchingUpMax = 16 * 1024;
 constexpr milliseconds kGateRetryAfter{200};
 
 Principal principal_of(const Caller& caller, std::uint64_t now_ms) {
-  return {.user = caller.user, .token_hash = caller.token_hash, .now_ms = now_ms};
+  return {.user = caller.user,
+          .token_hash = caller.token_hash,
+          .now_ms = now_ms,
+          .certificate = caller.certificate};
 }
 
 std::string_view origin_field(kj::ArrayPtr<const kj::byte> bytes) {
@@ -61,6 +64,13 @@ Error with_retry_delay(Error error) {
 }
 
 }  // namespace
+
+Principal principal_of(schema::Origin::Reader origin, std::uint64_t now_ms) {
+  return {.user = origin_field(origin.getUser().asBytes()),
+          .token_hash = origin_field(origin.getTokenHash()),
+          .now_ms = now_ms,
+          .certificate = origin_field(origin.getCertificate())};
+}
 
 Error nodes_are_hidden(std::string_view user) {
   return make_error(ErrorCode::kPermissionDenied,
@@ -260,10 +270,7 @@ Status Gate::may_write(schema::Origin::Reader origin, std::span<const Access> ac
     if (!is_settled && !deps_.state.access().is_admin(user)) return rights_may_change();
   }
   if (!leads_and_is_current()) return Status::success();
-  return deps_.state.access().check({.user = user,
-                                     .token_hash = origin_field(origin.getTokenHash()),
-                                     .now_ms = deps_.clock.wall_ms()},
-                                    accesses);
+  return deps_.state.access().check(principal_of(origin, deps_.clock.wall_ms()), accesses);
 }
 
 bool Gate::restricts(const Caller& caller) const {

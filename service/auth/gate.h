@@ -37,6 +37,7 @@
 namespace coord::service {
 
 class Issuers;
+struct Principal;
 struct MeteredLink;
 
 // How a login depends on its user's identities.
@@ -71,6 +72,7 @@ struct Caller {
   std::shared_ptr<MeteredLink> link = {};
   PoolHolderPtr holder = {};  // as in ClientPeer
   IdentityProof proof = {};
+  std::string certificate = {};    // as in schema::Origin
   std::string why_anonymous = {};  // set if the client has a certificate with URI names
 };
 using CallerPtr = std::shared_ptr<const Caller>;
@@ -232,6 +234,9 @@ class AuditedCall final {
   CallerPtr caller_;  // null once it is written
   const std::string what_;
 };
+
+// Holds views of `origin`.
+Principal principal_of(schema::Origin::Reader origin, std::uint64_t now_ms);
 
 // The refusal that follows from Gate::hides_nodes().
 Error nodes_are_hidden(std::string_view user);

@@ -86,6 +86,11 @@ Status StateImport::add_own_record(Table table, std::string_view key, std::strin
       add_role(role);
       return {};
     }
+    if (CutOff cut_off; key.starts_with(kCutOffPrefix) && decode_cut_off(value, cut_off)) {
+      meta_.level = std::max(meta_.level, kCutOffLevel);
+      accounts_.set_cut_off(name(kCutOffPrefix), std::move(cut_off));
+      return {};
+    }
     if (UserRecord user; key.starts_with(kUserPrefix) && decode_user(value, user) &&
                          !user.added_at.is_zero() && user.added_at <= meta_.applied.index) {
       user.name = name(kUserPrefix);

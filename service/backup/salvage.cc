@@ -41,7 +41,7 @@ class Salvage {
     list_gaps(Table::kMeta, "settings and other records of the cluster");
     list_gaps(Table::kKeys, "keys");
     list_gaps(Table::kLeases, "leases");
-    list_gaps(Table::kAuth, "users, roles and tokens");
+    list_gaps(Table::kAuth, "users, roles, tokens and revocations of logins");
     list_gaps(Table::kNodes, "nodes");
     drop_incomplete_keys();
     repair_tree();

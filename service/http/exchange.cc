@@ -179,7 +179,10 @@ std::string Exchange::start_response(const Response& response,
   if (routes == Routes::kAll) {
     const fmt::format_int cluster(shared.dependencies.cluster().value());
     head.append("Coord-Cluster: ").append(cluster.c_str()).append("\r\n");
+    const fmt::format_int members(shared.dependencies.members_version().value());
+    head.append("Coord-Members: ").append(members.c_str()).append("\r\n");
   }
+  if (peer.link != nullptr && peer.link->is_leaving) keep_alive_ = false;
   if (routes == Routes::kAll && shared.endpoint.sends_clients_away()) {
     // Only a response can close a connection without a race against the next request. Coord's own
     // clients begin each connection with these two routes, and may have no other member to go to.

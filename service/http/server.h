@@ -71,6 +71,7 @@ struct Dependencies {
   std::function<std::vector<std::string>()> certificate_hosts = {};
   // Zero until this member has joined one.
   std::function<ClusterId()> cluster = [] { return ClusterId(); };
+  std::function<Index()> members_version = [] { return Index(); };  // as in schema::Header
 };
 
 enum class Routes { kAll, kMonitoring };

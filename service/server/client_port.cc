@@ -262,6 +262,7 @@ ClientPeer ClientPort::describe(const rpc::Remote& remote) const {
     if (tls_.certificates_log_in()) {
       peer.certificate_name = remote.certificate->common_name;
       peer.certificate_uris = remote.certificate->uris;
+      peer.certificate = std::make_shared<LoginCertificate>(remote.certificate->as_login());
       if (std::ranges::any_of(peer.certificate_uris, is_spiffe_id)) peer.certificate_name.clear();
     }
     peer.certificate_subject = remote.certificate->subject;

@@ -8,6 +8,7 @@
 #include "raft/storage/files.h"
 #include "schema/identity.h"
 #include "schema/rpc/line_reader.h"
+#include "schema/rpc/secret_text.h"
 #include "service/api/calls.h"
 
 namespace coord::service {
@@ -16,7 +17,12 @@ Result<Secret> read_admin_password(const std::filesystem::path& path) {
   if (path.empty()) return Secret();
   // A pipe must not block the event loop.
   const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-  if (!file.valid()) return file_error("open the first-admin-password-file", path);
+  if (!file.valid()) {
+    const Error error = file_error("open the first-admin-password-file", path);
+    const Status is_path =
+        rpc::check_is_path("cannot open the first-admin-password-file: it", path);
+    return is_path ? error : make_error(error.code, "{}", is_path.error().message);
+  }
   Result<Secret> password = rpc::read_password_line<Secret>(file.get(), path.string());
   if (!password || password->view().size() <= Passwords::kPasswordBytesMax) return password;
   return make_error(ErrorCode::kInvalidArgument, "{}: a password may have at most {} bytes",

@@ -25,6 +25,7 @@
 #include "raft/base/backoff.h"
 #include "raft/storage/files.h"
 #include "schema/rpc/loop.h"
+#include "schema/rpc/secret_text.h"
 #include "service/directory/anchor.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/config.h"
@@ -140,7 +141,8 @@ void notify_supervisor() {
 }
 
 int print(const PrintAndExit& exit) {
-  std::fputs(exit.text.c_str(), exit.exit_code == 0 ? stdout : stderr);
+  const bool failed = exit.exit_code != 0;
+  std::fputs((failed ? rpc::hide_secrets(exit.text) : exit.text).c_str(), failed ? stderr : stdout);
   return exit.exit_code;
 }
 
@@ -150,7 +152,7 @@ PrintAndExit checked(const PrintAndExit& exit) {
   const auto warnings = check_start(*exit.to_check);
   flush_log();
   if (!warnings) return {"coordd: " + warnings.error().message + "\n", kWrongSettings};
-  return {exit.text + *warnings};
+  return {exit.text + rpc::hide_secrets(*warnings)};
 }
 
 // ioctl() fails with EIO on a closed terminal, and with ENOTTY on a file that is not a terminal.
@@ -275,7 +277,8 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
     exit_code = lacks_tls ? kWrongSettings : exit_code_of(started.error().code);
     arm_shutdown_timeout();  // standard error may be full
     if (flush_log()) {
-      std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
+      std::fprintf(stderr, "coordd: %s\n",
+                   rpc::hide_secrets(with_given_paths(explain(started.error()))).c_str());
     }
     return exit_code;
   }
@@ -320,7 +323,7 @@ int main(int argc, char** argv) {
   const auto& config = std::get<ServerConfig>(parsed);
   set_up_logging(config);
   if (!config.cluster_file.empty()) enable_restart(argv, Applicant::can_replace);
-  for (const std::string& warning : config.warnings) spdlog::warn("{}", warning);
+  for (const std::string& warning : config.warnings) spdlog::warn("{}", rpc::hide_secrets(warning));
   const int code = run_until_exit(config, ignores_hangup);
   if (!flush_log()) ::_exit(code);  // exit() would wait for the stream that is blocked
   return code;

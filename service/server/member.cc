@@ -12,6 +12,7 @@
 #include "service/api/admin/reconfigure.h"
 #include "service/api/admin/target_configuration.h"
 #include "service/api/codec.h"
+#include "service/api/users/certificate_logins.h"
 #include "service/auth/issuers.h"
 #include "service/auth/stored_issuer.h"
 #include "service/directory/backup_label.h"
@@ -617,7 +618,8 @@ http::Dependencies Member::http_dependencies() {
                 return etcd::make_gateway(etcd_->shared(), peer, alarms);
               },
           .certificate_hosts = [this] { return tls_->client_hosts(); },
-          .cluster = [this] { return cluster(); }};
+          .cluster = [this] { return cluster(); },
+          .members_version = [this] { return state_->members_version(); }};
 }
 
 std::string Member::why_no_leader() {
@@ -675,6 +677,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     scrubber_->poll(environment_.now());
     contact_->poll();
     api_->gate.keep_rules_current();
+    api_->certificate_logins->poll();
     api_->lost_holds.poll();
     recorder_->poll();
   }

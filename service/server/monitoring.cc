@@ -17,6 +17,7 @@
 
 #include "schema/identity.h"
 #include "service/api/admin/target_configuration.h"
+#include "service/api/users/certificate_logins.h"
 #include "service/auth/issuers.h"
 #include "service/auth/sasl/sasl.h"
 #include "service/etcd/grpc/server.h"
@@ -254,6 +255,11 @@ void add_security(Exposition& out, const Context& api, const MemberTls& tls) {
     out.gauge("coord_tls_lifetime_seconds", "For how long that certificate was issued.",
               used.certificate.not_after - used.certificate.not_before,
               {{"certificate", used.use}});
+  }
+  if (const auto expiry_ms = api.certificate_logins->first_expiry_ms()) {
+    out.gauge("coord_login_expiry_timestamp_seconds",
+              "When the first certificate expires by whose common name a client is logged in.",
+              *expiry_ms / 1000);
   }
   out.gauge("coord_access_control_enabled", "1 if access control is on.", api.gate.enabled());
   const Gate::Stats& gate = api.gate.stats();

@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 #include <spdlog/spdlog.h>
 
+#include <cerrno>
 #include <optional>
 #include <string>
+#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -124,8 +126,14 @@ Result<rpc::Listener> listen_on(rpc::Loop& loop, const char* what, const std::st
     listener = rpc::listen(loop, address);
   }
   if (listener.ok()) return listener;
-  return make_error(listener.error().code, "cannot listen for {} on {}: {}", what, address,
-                    listener.error().message);
+  const bool is_foreign =
+      listener.error().message.contains(std::generic_category().message(EADDRNOTAVAIL));
+  return make_error(listener.error().code, "cannot listen for {} on {}: {}{}", what, address,
+                    listener.error().message,
+                    is_foreign
+                        ? "; if this machine does not have that address, as behind a cloud's "
+                          "NAT, listen on *:PORT and advertise the address"
+                        : "");
 }
 
 // The configured address and, for a host name, also the bound one: a name may resolve to an address

@@ -1,5 +1,6 @@
 coord_library(service_state
-  SOURCES access/access_control.cc access/accesses.cc access/accounts.cc alarms.cc command_reader.cc
+  SOURCES access/access_control.cc access/accesses.cc access/accounts.cc access/cut_off.cc
+          alarms.cc command_reader.cc
           keys/compare.cc keys/draft.cc groups/assignment.cc groups/group_records.cc groups/groups.cc
           groups/loans.cc groups/shares.cc keys/history.cc keys/keyspace.cc leases.cc locks/lock_queries.cc
           locks/locks.cc locks/job_records.cc locks/jobs.cc locks/older_ids.cc members.cc keys/range.cc

@@ -241,7 +241,8 @@ void State::Impl::begin(schema::Command::Reader command) {
   if (origin_.level < kAccessControlLevel) return;
   principal_ = {.user = to_view(command.getUser()),
                 .token_hash = to_view(command.getTokenHash()),
-                .now_ms = command.getStampMs()};
+                .now_ms = command.getStampMs(),
+                .certificate = to_view(command.getCertificate())};
   access_.purge_tokens(principal_.now_ms, applied_.index);
 }
 
@@ -338,17 +339,17 @@ Result<Revision> State::Impl::revision_at(std::uint64_t time_ms) const {
     error.revision = keys_.compacted();
     return error;
   };
-  if (time_ms < raised_ms_) return too_old(raised_ms_);
   const Revision first = std::max(keys_.compacted(), Revision(1));
   const Revision found = last_revision_where(
       keys_, first, [&](const ChangeRecord& change) { return change.time_ms <= time_ms; });
-  if (!found.is_zero()) return found;
+  if (!found.is_zero()) return time_ms < raised_ms_ ? Result<Revision>(too_old(raised_ms_)) : found;
   // The time is before the oldest change kept. A revision without changes is the initial state:
   // empty, or restored from a backup.
   const auto change = keys_.tables().get(Table::kChanges, ChangeKey({first, 0}));
-  if (!change) return first;
+  if (!change) return time_ms < raised_ms_ ? Result<Revision>(too_old(raised_ms_)) : first;
   return too_old(
-      read_record<ChangeRecord>(Table::kChanges, ChangeKey({first, 0}), *change).time_ms);
+      std::max(raised_ms_,
+               read_record<ChangeRecord>(Table::kChanges, ChangeKey({first, 0}), *change).time_ms));
 }
 
 std::optional<LeaseRecord> State::Impl::lease(LeaseId id) const {

@@ -98,6 +98,7 @@ class Server::Impl {
     conversation = std::make_unique<Conversation>(shared, connection, peer);
     const auto place = conversations.insert(conversations.end(), conversation.get());
     KJ_DEFER(conversations.erase(place));
+    const auto leaving = when_leaving(peer.link, [&] { conversation->stop_receiving(); });
     auto running = conversation->run(*handshake);
     co_await std::move(running);
   }

@@ -416,6 +416,9 @@ class LoginTest(ConsoleTest):
         browser.find("li", "allow read keys starting with config/payments/")
         browser.find("li", "deny write exactly config/payments/frozen")
         browser.inspect("access")
+        browser.click("alice", "td a")
+        browser.find("main", "No client is connected")
+        browser.inspect("logins")
 
         def renewed_twice():
             self.requested += browser.requests()

@@ -128,7 +128,7 @@ const std::vector<Row>& table() {
         "service/backup/etcd_snapshot/accounts.h", "raft/storage/files.h",
         "schema/rpc/line_reader.h", "service/backup/zookeeper_import/export.h",
         "service/backup/zookeeper_import/import.h", "service/backup/archive",
-        "service/server/config/settings_file.h"},
+        "service/server/config/settings_file.h", "schema/rpc/secret_text.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
       // Checks a file by the state's own rules for names and limits.
       {"client/coordctl/rights",

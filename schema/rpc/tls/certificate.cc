@@ -15,6 +15,7 @@
 
 #include "raft/base/ascii.h"
 #include "schema/identity.h"
+#include "schema/login_certificate.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_impl.h"
 
@@ -96,6 +97,11 @@ Certificate::Time time_of(const ASN1_TIME* time) {
   return Certificate::Time(std::chrono::seconds(::timegm(&parts)));
 }
 
+std::uint64_t since_1970_ms(Certificate::Time time) {
+  return static_cast<std::uint64_t>(std::max<std::int64_t>(time.time_since_epoch().count(), 0)) *
+         1000;
+}
+
 std::string fingerprint_of(X509& certificate) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned size = 0;
@@ -112,11 +118,14 @@ Certificate read_certificate(X509& certificate) {
   const std::uint32_t usage = X509_get_extended_key_usage(&certificate);
   Certificate read{.common_name = common_name_of(certificate),
                    .subject = subject_of(certificate),
+                   .issuer = format_name(*X509_get_issuer_name(&certificate)),
                    .not_before = time_of(X509_get0_notBefore(&certificate)),
                    .not_after = time_of(X509_get0_notAfter(&certificate)),
                    .for_servers = (usage & XKU_SSL_SERVER) != 0,
                    .for_clients = (usage & XKU_SSL_CLIENT) != 0,
                    .fingerprint = fingerprint_of(certificate)};
+  read.issued_ms = time_in_serial(bytes_of(*X509_get0_serialNumber(&certificate)))
+                       .value_or(since_1970_ms(read.not_before));
   read_alternative_names(certificate, read);
   ERR_pop_to_mark();
   return read;
@@ -174,6 +183,15 @@ std::string Certificate::why_invalid_at(Time now) const {
   if (now >= not_after) return "expired on " + format_utc(not_after);
   if (now < not_before) return "is not valid before " + format_utc(not_before);
   return {};
+}
+
+LoginCertificate Certificate::as_login() const {
+  LoginCertificate login{
+      .issued_ms = issued_ms, .expires_ms = since_1970_ms(not_after), .issuer = issuer};
+  for (const unsigned char byte : fingerprint.substr(0, kFingerprintDigits / 2)) {
+    login.fingerprint += fmt::format("{:02x}", byte);
+  }
+  return login;
 }
 
 Certificate::Time certificate_clock() {

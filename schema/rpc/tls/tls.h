@@ -8,6 +8,7 @@
 #include <kj/async-io.h>
 #include <kj/exception.h>
 #include <kj/timer.h>
+#include <openssl/types.h>
 
 #include <chrono>
 #include <cstdint>
@@ -20,6 +21,7 @@
 #include <vector>
 
 #include "raft/base/result.h"
+#include "schema/records.h"
 
 namespace coord::rpc {
 
@@ -41,12 +43,14 @@ struct Certificate {
 
   std::string common_name = {};  // empty unless there is exactly one, without control characters
   std::string subject = {};      // the whole name, in the form of RFC 2253
+  std::string issuer = {};       // for people
   // The DNS names (in lower case) and IP addresses among the subject alternative names.
   std::vector<std::string> hosts = {};
   // IP addresses that were entered as DNS names, where they have no effect.
   std::vector<std::string> misplaced_addresses = {};
   Time not_before = {};
   Time not_after = {};
+  std::uint64_t issued_ms = 0;  // since 1970: see schema/login_certificate.h
   bool for_servers = false;
   bool for_clients = false;
   std::string fingerprint = {};  // SHA-256, as bytes
@@ -67,7 +71,10 @@ struct Certificate {
   std::string describe_hosts() const;
   // "expired on 2031-05-01 12:00:00 UTC" or "is not valid before ...". Empty if valid at `now`.
   std::string why_invalid_at(Time now) const;
+  LoginCertificate as_login() const;
 };
+
+Certificate read_certificate(X509& certificate);
 
 // The current time, and a time as "2031-05-01 12:00:00 UTC".
 Certificate::Time certificate_clock();

@@ -79,6 +79,14 @@ class PemFile {
       if (!starts_line || (c != ' ' && c != '\t')) bytes_[size++] = c;
     }
     std::memset(bytes_.get() + size, '\n', used_ - size);
+    // A file that lacked its last line end was joined with another.
+    constexpr std::string_view kDashes = "-----", kJoint = "----------BEGIN";
+    for (std::size_t at; used_ < kPemBytesMax; bytes_[at] = '\n') {
+      at = std::string_view(bytes_.get(), used_).find(kJoint);
+      if (at == std::string_view::npos) break;
+      at += kDashes.size();
+      std::memmove(bytes_.get() + at + 1, bytes_.get() + at, used_++ - at);
+    }
     return OwnBio(BIO_new_mem_buf(bytes_.get(), static_cast<int>(used_)));
   }
 

@@ -70,7 +70,6 @@ struct TlsContext::Impl {
 };
 
 // Safe for certificates that are not verified.
-Certificate read_certificate(X509& certificate);
 // Moves the issuers of the first certificate behind it, nearest first. Returns their number.
 std::size_t sort_chain(std::vector<OwnX509>& chain);
 // Sets the issuers and refusals of `contents`, whose authorities are set and are in `store`.

@@ -72,6 +72,7 @@ kj::Promise<void> ClientActivity::list(ClientPeer& peer) {
   return closed.promise.attach(kj::defer([this, link] {
     link->close = nullptr;
     link->caller = nullptr;
+    link->certificate_login = nullptr;
     links_.erase(link->number);
   }));
 }

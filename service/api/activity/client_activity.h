@@ -39,6 +39,12 @@ struct MeteredLink final : ClientLink {
   // Both null unless it is listed. The caller, that of the last request, refers back to the link.
   CallerPtr caller = {};
   kj::Own<kj::PromiseFulfiller<void>> close = {};
+  // These belong to CertificateLogins.
+  std::shared_ptr<void> certificate_login = {};  // its entry there, while it is listed
+  bool has_other_login = false;                  // it has logged in without its certificate
+  bool was_refused = false;                      // its certificate has failed to log in
+  bool is_queued = false;                        // it waits for its turn to reconnect
+  std::uint32_t changing_rights = 0;             // its calls of Auth.change in progress
 
   ~MeteredLink() noexcept {}
   bool is_listed() const { return close.get() != nullptr; }

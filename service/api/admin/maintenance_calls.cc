@@ -336,6 +336,10 @@ class MaintenanceService final : public Service<schema::Maintenance> {
     rule.operations = api().gate.restricts(*connection_->caller) ? 1 : kFree;
     return pass(call, rule, serve_close, {.audited = true});
   }
+  kj::Promise<void> logins(LoginsContext call) override {
+    return pass(call, admin_rule("Maintenance.logins", local_barrier()), serve_logins,
+                {.audited = call.getParams().getReconnect()});
+  }
   // Both are free, so that no rate keeps an administrator from lifting it.
   kj::Promise<void> changeSetting(ChangeSettingContext call) override {
     CallRule rule = admin_rule("Maintenance.changeSetting");

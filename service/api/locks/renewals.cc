@@ -93,6 +93,7 @@ rpc::Task<Status> forward_renewals(Context& api, RenewCall call, const Renewals&
     out.setTokenHash(renewals.caller->origin->getTokenHash());
     out.setPasswordHash(to_data(renewals.caller->password_hash));
     out.setByDefault(renewals.caller->by_default);
+    out.setCertificate(to_data(renewals.caller->certificate));
   };
   // A blocked client would have to wait for the answers to the others.
   const RenewalRelay::Outgoing outgoing{.deadline = renewals.deadline,
@@ -118,7 +119,8 @@ CallerPtr caller_of(schema::UndecidedRenewals::Reader forwarded) {
       Caller{.user = std::string(view(forwarded.getUser())),
              .token_hash = std::string(view(forwarded.getTokenHash())),
              .password_hash = std::string(view(forwarded.getPasswordHash())),
-             .by_default = forwarded.getByDefault()});
+             .by_default = forwarded.getByDefault(),
+             .certificate = std::string(view(forwarded.getCertificate()))});
 }
 
 // The locks of etcd and ZooKeeper are keys. Their leaked clients renew leases that have none.

@@ -1,11 +1,13 @@
 // The Auth service: a connection's own login, and the administration of users and roles.
 #include <capnp/message.h>
+#include <kj/debug.h>
 
 #include <algorithm>
 #include <string>
 #include <utility>
 
 #include "raft/base/printable.h"
+#include "service/api/activity/client_activity.h"
 #include "service/api/service.h"
 #include "service/state/access/access_control.h"
 
@@ -55,6 +57,31 @@ Status copy_change(schema::AuthChange::Reader change, const Secret& password,
   } catch (const kj::Exception& exception) {
     return malformed(exception);
   }
+}
+
+// Each rebuild of a member by hand adds and removes a user with its name, for its certificate.
+bool is_member_name(const Context& api, std::string_view name) {
+  return std::ranges::contains(api.deps.node.status().configuration.members(), name,
+                               [&](MemberId id) { return api.name_of(id); });
+}
+
+Status prepare_cut_off(const Context& api, schema::AuthChange::Builder change) {
+  if (change.isRemoveUser() && is_member_name(api, view(change.asReader().getRemoveUser())))
+    change.getCutOff().setOmit(true);
+  if (!change.isRevokeLogins() && !change.isRestoreLogins()) return Status::success();
+  if (api.levels.is_finished()) return Status::success();
+  return make_error(ErrorCode::kUnsupported,
+                    "logins can be revoked only after the upgrade: run coordctl upgrade finish");
+}
+
+// See `cutOffMs` of Auth.change.
+std::uint64_t cut_off_after(const Context& api, schema::AuthChange::Reader change) {
+  const auto of = [&](capnp::Text::Reader name) {
+    return api.deps.state.access().cut_off(view(name)).time_ms;
+  };
+  if (change.isAddUser()) return of(change.getAddUser().getUser());
+  if (change.isRevokeLogins()) return of(change.getRevokeLogins().getUser());
+  return change.isRemoveUser() && !change.getCutOff().getOmit() ? of(change.getRemoveUser()) : 0;
 }
 
 // For `ensure`, after the command's addUser has found the user. Sets the password only if it
@@ -224,11 +251,15 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   auto command = message.initRoot<schema::AuthCommand>();
   Status status = api.gate.record(*caller, "Auth.change", api.gate.may_change(*caller, change));
   if (status.ok()) status = copy_change(change, password, command);
+  if (status.ok()) status = prepare_cut_off(api, command.getChange());
   if (status.ok() && call.getParams().getRefuseGain())
     status = api.deps.state.access().check_no_gain(change);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
   AuditedCall audited(api.audit, caller, "Auth.change " + describe(command.getChange().asReader()));
+  MeteredLink& link = *caller->link;
+  ++link.changing_rights;
+  KJ_DEFER(--link.changing_rights);
   if (!password.view().empty()) {
     auto hashing = api.passwords.hash(Secret(password.view()));
     const Result<std::string> hash = co_await kj::mv(hashing);
@@ -249,6 +280,7 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
     if (!ensured.index.is_zero()) committed.unconfirmed = ensured.unconfirmed;
   }
   auto out = respond(api, call);
+  out.setCutOffMs(cut_off_after(api, change.isAddUser() ? change : command.getChange().asReader()));
   service::encode(committed.unconfirmed,
                   out.initUnconfirmed(list_size(committed.unconfirmed.size())));
   if (!committed.status.ok()) api.fail(committed.status.error(), out.initFailure());

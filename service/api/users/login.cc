@@ -11,11 +11,13 @@
 
 #include "raft/base/printable.h"
 #include "schema/identity.h"
+#include "schema/login_certificate.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/api/tree/hub.h"
+#include "service/api/users/certificate_logins.h"
 #include "service/auth/issuers.h"
 #include "service/state/access/access_control.h"
 #include "service/state/limits.h"
@@ -24,6 +26,7 @@ namespace coord::service {
 
 namespace {
 
+constexpr std::string_view kByCertificate = "certificate";
 constexpr milliseconds kTokenCommitTimeout{2000};
 // In the write window. The rest of a login costs the loop as much as a few small writes.
 constexpr std::size_t kTokenCommitBytes = 2 * limits::kKiB;
@@ -39,7 +42,8 @@ struct LoginIdentity {
   Index password_set_at = {};
   bool by_default = false;  // as in Caller
   bool needs_token = false;
-  IdentityProof proof = {};  // as in Caller
+  IdentityProof proof = {};  // these two as in Caller
+  std::string certificate = {};
 };
 
 struct LoginCredentials {
@@ -107,6 +111,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   caller->link = std::static_pointer_cast<MeteredLink>(connection.peer.link);
   caller->holder = connection.peer.holder;
   caller->proof = identity.proof;
+  caller->certificate = identity.certificate;
   if (anonymous) caller->why_anonymous = why_no_uri_user(connection.api, connection.peer);
   capnp::MallocMessageBuilder message(64);
   auto origin = message.initRoot<schema::Origin>();
@@ -120,6 +125,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   } else if (!identity.proof.added_at.is_zero()) {
     origin.setTokenHash(to_data(identity_reference(identity.proof.added_at)));
   }
+  if (!identity.certificate.empty()) origin.setCertificate(to_data(identity.certificate));
   caller->origin = capnp::clone(origin.asReader());
   return caller;
 }
@@ -153,8 +159,15 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
                                  LoginIdentity& identity) {
   const ClientPeer& peer = connection.peer;
   const std::string& name = peer.certificate_name;
+  const std::string reference =
+      peer.certificate == nullptr
+          ? std::string()
+          : certificate_reference(peer.certificate->fingerprint, peer.certificate->issued_ms);
   const auto exists = [&] { return api.deps.state.access().user(name) != nullptr; };
-  if (user_of_uri(api, peer) == nullptr && !exists() && !api.gate.is_certainly_off()) {
+  const auto by_name = [&] {
+    return api.deps.state.access().authenticate({.user = name, .certificate = reference});
+  };
+  if (user_of_uri(api, peer) == nullptr && !by_name().ok() && !api.gate.is_certainly_off()) {
     auto catching_up = api.gate.catch_up();
     const Status current = co_await kj::mv(catching_up);
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
@@ -168,11 +181,14 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
   if (name.empty()) co_return Status::success();
   identity.awaits_user = !exists() && peer.profile.keeps_certificate_name && !api.gate.enabled() &&
                          name.size() <= limits::kAccountNameBytesMax;
-  if (exists() || identity.awaits_user) {
+  const Status named = by_name();
+  if (named.ok() || identity.awaits_user) {
     identity.user = name;
+    identity.certificate = reference;
     co_return end_with_certificate(connection, identity);
   }
   if (!api.gate.enabled() || peer.member_certificate) co_return Status::success();
+  if (exists()) co_return named;
   co_return make_error(ErrorCode::kUnauthenticated,
                        "the client certificate is for {}, but there is no such user{}{}",
                        printable(name), peer.certificate_uris.empty() ? "" : "; ",
@@ -398,7 +414,7 @@ rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& c
       if (by_sasl(connection, identity) || !has_certificate_names(connection.peer)) {
         return without_credentials(Status::success());
       }
-      how = "certificate";
+      how = kByCertificate;
       credentials.user = connection.peer.certificate_name;
       return by_certificate(api, connection, identity);
     case schema::Credentials::PASSWORD:
@@ -466,7 +482,8 @@ CallerPtr remake_caller(const ApiConnection& connection) {
                                   .knows_password = caller.knows_password,
                                   .awaits_user = !caller.by_default && caller.author != caller.user,
                                   .by_default = caller.by_default,
-                                  .proof = caller.proof});
+                                  .proof = caller.proof,
+                                  .certificate = caller.certificate});
 }
 
 std::uint64_t token_ttl_ms(const Context& api) {
@@ -496,12 +513,18 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   std::string_view how;
   auto identifying = identify_client(connection, credentials, identity, how);
   Status status = co_await std::move(identifying);
-  const bool lacks_login = status.ok() ? identity.user.empty()
-                                       : status.error().cause == ErrorCause::kCertificateOfNoUser;
+  const bool lacks_login = status.ok()
+                               ? identity.user.empty()
+                               : status.error().cause == ErrorCause::kCertificateOfNoUser ||
+                                     status.error().cause == ErrorCause::kCertificateRevoked;
   if (lacks_login && !connection.peer.default_user.empty()) {
     auto defaulting = by_default(api, connection.peer.default_user, status, identity);
     status = co_await std::move(defaulting);
   }
+  const auto certificate =
+      how == kByCertificate && !identity.by_default ? connection.peer.certificate : nullptr;
+  if (certificate != nullptr && lacks_login && connection.is_stranger({}))
+    api.certificate_logins->refuse(*connection.caller->link);
   // Only now is it known whose share the connection is. A refused one must not cost a token.
   ClientQuotas::Slot slot;
   if (status.ok() && !connection.is_stranger(identity.user)) {
@@ -523,12 +546,18 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
       credentials.user = user->name;
       what = fmt::format("identity {}", user->identity_of(identity.proof.added_at));
     }
-    api.gate.record_login(
-        {AuditRecord::Event::kLogin, credentials.user, connection.peer.address, what}, status);
+    AuditRecord record{AuditRecord::Event::kLogin, credentials.user, connection.peer.address, what};
+    if (certificate != nullptr) record.certificate = certificate->fingerprint;
+    api.gate.record_login(record, status);
   }
   if (!status.ok()) co_return status;
   if (slot != nullptr) connection.slot = slot;  // a concurrent login may have released it
   const CallerPtr caller = make_caller(connection, identity);
+  if (!identity.user.empty() && certificate != nullptr) {
+    api.certificate_logins->add(*caller, certificate);
+  } else if (!identity.user.empty()) {
+    caller->link->has_other_login = true;
+  }
   if (number > connection.login_in_effect) {
     connection.login_in_effect = number;
     connection.caller = caller;

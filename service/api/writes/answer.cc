@@ -47,9 +47,7 @@ void add_blockers(const Context& api, schema::Origin::Reader origin, schema::Wri
   if (!write.isLockAcquire() && !write.isLockAcquireWith() && !write.isJob()) return;
   auto request = to_lock_request(write);
   if (!request.ok()) return;
-  const Principal who{.user = view(origin.getUser()),
-                      .token_hash = view(origin.getTokenHash()),
-                      .now_ms = api.deps.clock.wall_ms()};
+  const Principal who = principal_of(origin, api.deps.clock.wall_ms());
   auto blockers = api.deps.state.lock_blockers(std::move(*request));
   std::erase_if(blockers, [&](const LockRecord& lock) {
     const Access access{.action = Access::Action::kReadLocks, .range = {.begin = lock.name.name}};

@@ -136,8 +136,10 @@ class Server::Impl {
     // the server's settings, so closing it now keeps them away without failing a call.
     if (shared_.endpoint.sends_clients_away()) co_return;
     if (peer.holder == nullptr) peer.holder = shared_.memory.add_connection(peer.address);
+    const std::shared_ptr<ClientLink> link = peer.link;
     GrpcConnection connection(kj::mv(stream), std::move(peer), shared_, load_);
     const auto listed = connections_.add(connection);
+    const auto leaving = when_leaving(link, [&connection] { connection.send_away(); });
     connection.refuse_calls(std::move(refusal));
     if (stopping_) connection.shut_down();
     co_await connection.session().run();

@@ -1,12 +1,13 @@
 // Access control: the login form, and the read-only view of users and roles.
 
-import { checkPassword, currentLogin, list, logIn } from "./api.js";
+import { checkPassword, currentLogin, list, logIn, logins } from "./api.js";
 import {
-  badge, card, empty, field, fill, form, h, input, muted, notice, pageHeader, table, text, update,
+  badge, card, empty, field, fill, form, h, input, muted, notice, pageHeader, table, text, twoLines, update,
 } from "./dom.js";
+import { count, timestamp } from "./format.js";
 import { ApiError, setToken } from "./request.js";
 import { describeRange, isAdmin, rangeOf } from "./rights.js";
-import { Pages, failure, refreshing } from "./view.js";
+import { Pages, failure, href, missingNotice, refreshing } from "./view.js";
 
 /** @typedef {import("./api.js").Rule} Rule */
 
@@ -107,15 +108,48 @@ function ownRights(signal) {
   return h("div", "stack", pageHeader("Your rights"), refreshing(signal, load, { body }).problem, body);
 }
 
+/** @type {import("./dom.js").Column<import("./api.js").ConnectedLogin>[]} */
+const kLoginColumns = [
+  {
+    label: "Certificate",
+    cell: (login) => twoLines(h("span", "", text(login.fingerprint), " ", login.kept && badge("good", "kept")),
+      text(login.identity ?? login.issuer)),
+  },
+  { label: "Issued", cell: (login) => timestamp(login.issued) },
+  { label: "Expires", cell: (login) => timestamp(login.expires) },
+  { label: "Connections", class: "number", cell: (login) => count(login.connections) },
+  { label: "From", cell: (login) => text(login.hosts.join(", ")) },
+];
+
+/** @param {string} user @param {AbortSignal} signal */
+function loginsOf(user, signal) {
+  const body = h("section", "card");
+  const load = async () => {
+    const { logins: rows, more, cut_off, missing } = await logins(user, signal);
+    update(
+      body,
+      missingNotice(missing),
+      cut_off && h("p", "", "Login files from before ", timestamp(cut_off), " are revoked, unless they are kept."),
+      rows.length > 0
+        ? table(rows, (row) => `${row.fingerprint} ${row.identity}`, kLoginColumns)
+        : empty("No client is connected with a certificate of this user"),
+      more && muted(`Only the first ${count(rows.length)} are shown.`),
+    );
+  };
+  const header = pageHeader(`Logins of ${user}`, muted("End them with coordctl user revoke-logins"));
+  return h("div", "stack", header, refreshing(signal, load, { body }).problem, body);
+}
+
 /** @param {import("./api.js").User} user */
 const credentialsOf = ({ has_password, identities }) =>
   [has_password ? "Password or certificate" : identities ? "Certificate" : "Certificate only", ...(identities ?? [])].join(", ");
 
 /** @param {boolean} enabled whether access control is on @returns {import("./view.js").View} */
-export const accessView = (enabled) => (_, signal) => {
+export const accessView = (enabled) => (query, signal) => {
   if (!isAdmin()) return { element: ownRights(signal) };
+  if (query.user) return { element: loginsOf(query.user, signal) };
   const users = listCard("users", "Users", signal, [
-    { label: "User", cell: (user) => h("b", "", text(user.name)) },
+    { label: "User", cell: (user) => h("a", { href: href("access", { user: user.name }) }, text(user.name)) },
     { label: "Roles", cell: (user) => (user.roles.length > 0 ? text(user.roles.join(", ")) : muted("none")) },
     { label: "Logs in with", cell: (user) => text(credentialsOf(user)) },
   ]);

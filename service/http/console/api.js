@@ -82,6 +82,8 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{enabled: boolean, user: string | null, admin: boolean, ttl_ms: number, token?: string,
  *   roles?: Role[]}} Login
  * @typedef {{name: string, roles: string[], has_password: boolean, identities?: string[]}} User
+ * @typedef {{user: string, identity: string | null, fingerprint: string, issuer: string, issued: string | null,
+ *   expires: string | null, kept: boolean, connections: number, hosts: string[]}} ConnectedLogin
  * @typedef {{right: string, deny: boolean, key?: JsonBytes, prefix?: boolean, from?: JsonBytes,
  *   end?: JsonBytes}} Rule
  * @typedef {{name: string, rules: Rule[]}} Role
@@ -355,6 +357,12 @@ export const clusterEvents = (limit, signal) => get("/v1/events", signal, { limi
  *   {total: number, missing: Missing[]}>}
  */
 export const activity = (kind, query, signal) => get(`/v1/${kind}`, signal, query);
+
+/**
+ * @param {string | undefined} user @param {AbortSignal} signal
+ * @returns {Promise<{logins: ConnectedLogin[], more: boolean, cut_off: string | null, missing: Missing[]}>}
+ */
+export const logins = (user, signal) => get("/v1/logins", signal, { user });
 
 /** @param {AbortSignal} signal @returns {Promise<{settings: Setting[], missing: Missing[]}>} */
 export const settings = (signal) => get("/v1/config", signal);

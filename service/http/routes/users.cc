@@ -149,6 +149,14 @@ rpc::Task<Response> list_users(Exchange& exchange) {
   });
 }
 
+rpc::Task<Response> list_logins(Exchange& exchange) {
+  auto call = exchange.services().getMaintenance().loginsRequest();
+  call.setUser(to_text(exchange.arguments->text("user").value_or("")));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    write_user_logins(json, to_user_logins(reply));
+  });
+}
+
 void add_user(Exchange& exchange, schema::AuthChange::Builder change) {
   auto account = change.initAddUser();
   account.setUser(to_text(required_text(*exchange.arguments, "name")));
@@ -214,6 +222,7 @@ const RouteTable kUserRoutes = {
     {Method::POST, "/v1/logout", end_login},
     {Method::GET, "/v1/auth", get_auth, Route::Kind::kRescue},
     {Method::PUT, "/v1/auth", auth_change<set_auth>},
+    {Method::GET, "/v1/logins", list_logins, Route::Kind::kRescue},
     {Method::GET, "/v1/users", list_users},
     {Method::POST, "/v1/users", auth_change<add_user>},
     {Method::DELETE, "/v1/users/{user}", auth_change<remove_user>},

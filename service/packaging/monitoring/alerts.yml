@@ -181,6 +181,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.certificate }} certificate expires within 2 days"
           description: After that, new connections fail. Replace the file. The member needs no restart.
+      - alert: CoordLoginExpiresSoon
+        expr: min by (job) (coord_login_expiry_timestamp_seconds) - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the certificate of a connected user expires within 30 days"
+          description: "`coordctl user logins` names the user. Renew its file, and run `coordctl user logins NAME --reconnect`."
       - alert: CoordLoginsFail
         expr: sum by (job) (rate(coord_logins_total{result!="succeeded"}[5m])) > 0.2
         for: 10m

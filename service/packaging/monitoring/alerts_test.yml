@@ -152,6 +152,10 @@ tests:
       - {series: 'coord_tls_lifetime_seconds{instance="short-good"}', values: 86400x20}
       - {series: 'coord_tls_lifetime_seconds{instance="short-soon"}', values: 86400x20}
       - {series: 'coord_tls_lifetime_seconds{instance="short-bad"}', values: 86400x20}
+      # These expire after 31 and 29 days.
+      - {series: 'coord_login_expiry_timestamp_seconds{job="good",instance="a"}', values: 2678400x20}
+      - {series: 'coord_login_expiry_timestamp_seconds{job="bad",instance="a"}', values: 2678400x20}
+      - {series: 'coord_login_expiry_timestamp_seconds{job="bad",instance="b"}', values: 2505600x20}
       - {series: 'coord_logins_total{job="good",result="succeeded"}', values: 0+600x20}
       - {series: 'coord_logins_total{job="good",result="failed"}', values: 0+1x20}
       - {series: 'coord_logins_total{job="bad",result="throttled"}', values: 0+60x20}
@@ -167,6 +171,7 @@ tests:
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="short-soon"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="short-bad"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="short-bad"}'}
+          - {value: 1, labels: '{alertname="CoordLoginExpiresSoon",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}
 

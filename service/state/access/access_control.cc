@@ -17,6 +17,13 @@ namespace {
 
 constexpr std::string_view kIdentityMark = "identity ";
 
+// The caller's machine may have issued the certificates, by a clock that is ahead. Further ahead
+// than the hour by which they are backdated, the members would not have accepted them.
+std::uint64_t cut_off_time(std::uint64_t stamp_ms, schema::AuthChange::Reader change) {
+  constexpr std::uint64_t kAheadMsMax = 3'600'000;
+  return std::max(stamp_ms, std::min(change.getCutOff().getClockMs(), stamp_ms + kAheadMsMax));
+}
+
 Status check_no_gain_of(const Accounts::User& user, const Accounts::Role& lost) {
   std::vector<const RuleIndex*> rest = user.roles;
   if (std::erase(rest, &lost.index) == 0 || has_admin(user.roles)) return Status::success();
@@ -144,6 +151,7 @@ std::uint16_t level_needed(schema::AuthCommand::Reader command) {
   if (!command.isChange()) return kAccessControlLevel;
   const auto change = command.getChange();
   if (change.isAddIdentity() || change.isRemoveIdentity()) return kIdentitiesLevel;
+  if (change.isRevokeLogins() || change.isRestoreLogins()) return kCutOffLevel;
   if (!change.isSetRules() && !change.isUnsetRules()) return kAccessControlLevel;
   const auto role = change.isSetRules() ? change.getSetRules() : change.getUnsetRules();
   for (const auto rule : role.getRules()) {
@@ -167,8 +175,12 @@ Result<const AccessControl::User*> AccessControl::identify(const Principal& who)
   }
   const User* user = accounts_.find_user(who.user);
   if (who.token_hash.empty()) {
-    if (user != nullptr) return user;
-    return make_error(ErrorCode::kUnauthenticated, "there is no user {}", printable(who.user));
+    if (user == nullptr) {
+      return make_error(ErrorCode::kUnauthenticated, "there is no user {}", printable(who.user));
+    }
+    const CutOff& cut_off = user->record.cut_off;
+    if (who.certificate.empty() || !cut_off.revokes(who.certificate)) return user;
+    return cut_off.refusal(who.user, who.certificate);
   }
   if (const Index added_at = referenced_identity(who.token_hash); !added_at.is_zero()) {
     if (user != nullptr && !user->record.identity_of(added_at).empty()) return user;
@@ -318,6 +330,28 @@ Status AccessControl::check_no_gain(schema::AuthChange::Reader change) const {
   return Status::success();
 }
 
+// The caller is an administrator, so one always remains who can log in.
+Status AccessControl::check_own_login_stays(const Principal& who,
+                                            schema::AuthChange::Reader change) const {
+  if (!change.isRevokeLogins()) return Status::success();
+  const auto revocation = change.getRevokeLogins();
+  const UserRecord* own = user(who.user);
+  if (own == nullptr || to_view(revocation.getUser()) != who.user) return Status::success();
+  const auto refuse = [](std::string_view credential) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "that would end the caller's own login: keep its {}, or log in otherwise",
+                      credential);
+  };
+  if (!who.certificate.empty()) {
+    if (std::ranges::contains(kept_by(revocation), who.certificate)) return Status::success();
+    return refuse("certificate");
+  }
+  const TokenRecord* found = tokens_.find(who.token_hash);
+  const bool by_identity = found != nullptr ? found->password_set_at != own->password_set_at
+                                            : !referenced_identity(who.token_hash).is_zero();
+  return by_identity || revocation.getKeepPassword() ? Status::success() : refuse("password");
+}
+
 bool AccessControl::is_admin(std::string_view name) const {
   const User* found = accounts_.find_user(name);
   return found != nullptr && has_admin(found->roles);
@@ -396,17 +430,17 @@ Status AccessControl::apply(const Principal& who, schema::AuthCommand::Reader co
                             std::uint16_t level) {
   const std::uint64_t erased = tokens_.erased();
   const bool was_enabled = enabled();
-  Status status = dispatch(who, command, at);
+  Status status = dispatch(who, command, at, level);
   if (was_enabled && !enabled() && level >= kFirstAdminLevel) accounts_.remember_disabling();
   if (tokens_.erased() != erased) version_ = at;
   return status;
 }
 
-Status AccessControl::dispatch(const Principal& who, schema::AuthCommand::Reader command,
-                               Index at) {
+Status AccessControl::dispatch(const Principal& who, schema::AuthCommand::Reader command, Index at,
+                               std::uint16_t level) {
   switch (command.which()) {
     case schema::AuthCommand::CHANGE:
-      return apply_change(who, command.getChange(), at);
+      return apply_change(who, command.getChange(), at, level);
     case schema::AuthCommand::FIRST_ADMIN:
       return add_first_admin(command.getFirstAdmin(), at);
     case schema::AuthCommand::ADD_TOKEN:
@@ -428,8 +462,9 @@ Status AccessControl::dispatch(const Principal& who, schema::AuthCommand::Reader
 }
 
 Status AccessControl::apply_change(const Principal& who, schema::AuthChange::Reader change,
-                                   Index at) {
+                                   Index at, std::uint16_t level) {
   const UserRecord* affected = nullptr;
+  if (change.isRevokeLogins()) affected = user(to_view(change.getRevokeLogins().getUser()));
   if (change.isRemoveUser()) affected = user(to_view(change.getRemoveUser()));
   if (change.isRemoveIdentity()) affected = user(to_view(change.getRemoveIdentity().getUser()));
   if (change.isSetPassword()) {
@@ -442,8 +477,10 @@ Status AccessControl::apply_change(const Principal& who, schema::AuthChange::Rea
     }
   }
   if (Status status = check_change(who, change); !status.ok()) return status;
+  if (Status status = check_own_login_stays(who, change); !status.ok()) return status;
   const UserRecord before = affected == nullptr ? UserRecord() : *affected;
-  if (Status status = accounts_.apply(change, at); !status.ok()) return status;
+  const std::uint64_t cut_off_ms = level >= kCutOffLevel ? cut_off_time(who.now_ms, change) : 0;
+  if (Status status = accounts_.apply(change, at, cut_off_ms); !status.ok()) return status;
   const auto end_if_gone = [&, after = user(before.name)](Index credential) {
     if (after == nullptr || !after->has_credential(credential)) tokens_.end_all(credential);
   };

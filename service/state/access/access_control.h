@@ -24,9 +24,10 @@ class LeaseTable;
 
 // Who makes a request, and when. Holds views.
 struct Principal {
-  std::string_view user{};        // empty: not logged in
-  std::string_view token_hash{};  // empty: the member that received the request verified the user
-  std::uint64_t now_ms = 0;       // wall clock, since 1970, for the token's expiry
+  std::string_view user{};         // empty: not logged in
+  std::string_view token_hash{};   // empty: the member that received the request verified the user
+  std::uint64_t now_ms = 0;        // wall clock, since 1970, for the token's expiry
+  std::string_view certificate{};  // as in schema::Origin; empty: another kind of login
 };
 
 // Stands for the token's hash in the commands of a login that has an identity but no token. So the
@@ -64,8 +65,8 @@ class AccessControl final {
   // As version(), but ignores logouts and tokens that were evicted or purged.
   Index rules_version() const { return rules_version_; }
 
-  // Succeeds if the user exists and the token, if there is one, is that user's and valid. Does not
-  // depend on enabled(). Errors: kUnauthenticated.
+  // Succeeds if the user exists and the token, if there is one, is that user's and valid. A
+  // certificate must not be revoked. Does not depend on enabled(). Errors: kUnauthenticated.
   Status authenticate(const Principal& who) const;
 
   // The checks below always succeed while access control is off. Errors: kUnauthenticated,
@@ -103,6 +104,7 @@ class AccessControl final {
   const UserRecord* user_with(std::string_view identity) const {
     return accounts_.user_with(identity);
   }
+  CutOff cut_off(std::string_view name) const { return accounts_.cut_off(name); }
   const RoleRecord* role(std::string_view name) const;
   // Null if there is none or it has ended. It may have expired. Valid as above.
   const TokenRecord* token(std::string_view hash) const;
@@ -128,8 +130,12 @@ class AccessControl final {
   bool may_use(const User& user, const LeaseRecord& lease) const;
   Status check_claims(const User& owner, LeaseId lease) const;
 
-  Status dispatch(const Principal& who, schema::AuthCommand::Reader command, Index at);
-  Status apply_change(const Principal& who, schema::AuthChange::Reader change, Index at);
+  Status check_own_login_stays(const Principal& who, schema::AuthChange::Reader change) const;
+
+  Status dispatch(const Principal& who, schema::AuthCommand::Reader command, Index at,
+                  std::uint16_t level);
+  Status apply_change(const Principal& who, schema::AuthChange::Reader change, Index at,
+                      std::uint16_t level);
   Status add_first_admin(schema::AuthChange::Account::Reader account, Index at);
   Status add_token(const Principal& who, schema::AuthCommand::NewToken::Reader token);
   Status start_token(const Principal& who, std::uint64_t ttl_ms, TokenRecord token);

@@ -8,6 +8,7 @@
 #include "raft/base/printable.h"
 #include "schema/codec.h"
 #include "schema/identity.h"
+#include "schema/login_certificate.h"
 #include "service/state/command_reader.h"
 #include "service/state/encoding.h"
 #include "service/state/limits.h"
@@ -73,6 +74,19 @@ Status validate_grant(schema::AuthChange::Grant::Reader grant) {
 Status validate_binding(schema::AuthChange::Binding::Reader binding) {
   const Status user = validate_name("user", binding.getUser());
   return user.ok() ? validate_identity(to_view(binding.getIdentity())) : user;
+}
+
+Status validate_revocation(schema::AuthChange::Revocation::Reader revocation) {
+  if (revocation.getKept().size() > kKeptLoginsMax) {
+    return make_error(ErrorCode::kInvalidArgument, "a revocation may keep at most {} certificates",
+                      kKeptLoginsMax);
+  }
+  for (const auto kept : revocation.getKept()) {
+    if (is_fingerprint(to_view(kept.getFingerprint()))) continue;
+    return make_error(ErrorCode::kInvalidArgument, "a fingerprint has {} hex digits in lower case",
+                      kFingerprintDigits);
+  }
+  return validate_name("user", revocation.getUser());
 }
 
 Result<Rule> to_rule(schema::Rule::Reader rule) {
@@ -178,6 +192,14 @@ bool decode_user(std::string_view bytes, UserRecord& user) {
   return in.complete();
 }
 
+std::vector<std::string> kept_by(schema::AuthChange::Revocation::Reader revocation) {
+  std::vector<std::string> references;
+  for (const auto kept : revocation.getKept()) {
+    references.push_back(certificate_reference(to_view(kept.getFingerprint()), kept.getIssuedMs()));
+  }
+  return references;
+}
+
 void encode_rule(const Rule& rule, schema::Rule::Builder out) {
   out.setRight(static_cast<schema::Right>(rule.right));
   out.setDeny(rule.deny);
@@ -222,6 +244,10 @@ Status validate(schema::AuthChange::Reader change) {
       return validate_binding(change.getAddIdentity());
     case schema::AuthChange::REMOVE_IDENTITY:
       return validate_binding(change.getRemoveIdentity());
+    case schema::AuthChange::REVOKE_LOGINS:
+      return validate_revocation(change.getRevokeLogins());
+    case schema::AuthChange::RESTORE_LOGINS:
+      return validate_name("user", change.getRestoreLogins());
   }
   return unsupported("change of access control");
 }
@@ -263,6 +289,7 @@ void Accounts::load() {
     User& user = users_[name];
     user.record.name = name;
     if (!decode_user(at->value(), user.record)) unreadable_record(Table::kAuth, at->key());
+    user.record.cut_off = load_cut_off(tables, name);
     for (const auto& identity : user.record.identities) by_identity_[identity.first] = &user.record;
     for (const std::string& role : user.record.roles) {
       const auto found = roles_.find(role);
@@ -305,7 +332,12 @@ const UserRecord* Accounts::user_with(std::string_view identity) const {
   return found == by_identity_.end() ? nullptr : found->second;
 }
 
-Status Accounts::apply(schema::AuthChange::Reader change, Index at) {
+CutOff Accounts::cut_off(std::string_view name) const {
+  const User* user = find_user(name);
+  return user != nullptr ? user->record.cut_off : load_cut_off(writer_.tables(), name);
+}
+
+Status Accounts::apply(schema::AuthChange::Reader change, Index at, std::uint64_t cut_off_ms) {
   if (Status status = validate(change); !status.ok()) return status;
   switch (change.which()) {
     case schema::AuthChange::ENABLE:
@@ -318,7 +350,8 @@ Status Accounts::apply(schema::AuthChange::Reader change, Index at) {
       return set_password(to_view(change.getSetPassword().getUser()),
                           to_view(change.getSetPassword().getPassword()), at);
     case schema::AuthChange::REMOVE_USER:
-      return remove_user(to_view(change.getRemoveUser()));
+      return remove_user(to_view(change.getRemoveUser()),
+                         change.getCutOff().getOmit() ? 0 : cut_off_ms);
     case schema::AuthChange::GRANT_ROLE:
       return grant_role(to_view(change.getGrantRole().getUser()),
                         to_view(change.getGrantRole().getRole()));
@@ -336,6 +369,10 @@ Status Accounts::apply(schema::AuthChange::Reader change, Index at) {
       return add_identity(change.getAddIdentity(), at);
     case schema::AuthChange::REMOVE_IDENTITY:
       return remove_identity(change.getRemoveIdentity());
+    case schema::AuthChange::REVOKE_LOGINS:
+      return revoke_logins(change.getRevokeLogins(), at, cut_off_ms);
+    case schema::AuthChange::RESTORE_LOGINS:
+      return restore_logins(to_view(change.getRestoreLogins()));
   }
   return unsupported("change of access control");
 }
@@ -363,6 +400,13 @@ void Accounts::replace_hash(std::string_view user, std::string_view password_has
   UserRecord& record = users_.find(user)->second.record;
   record.password_hash = password_hash;
   save(record);
+}
+
+void Accounts::set_cut_off(std::string_view name, CutOff cut_off) {
+  save_cut_off(writer_, name, cut_off);
+  if (const auto user = users_.find(name); user != users_.end()) {
+    user->second.record.cut_off = std::move(cut_off);
+  }
 }
 
 Status Accounts::set_enabled(bool enabled) {
@@ -406,6 +450,7 @@ Status Accounts::add_user(std::string_view name, std::string_view password_hash,
   UserRecord& user = users_[std::string(name)].record;
   user.name = name;
   user.added_at = at;
+  user.cut_off = load_cut_off(writer_.tables(), name);
   return set_password(name, password_hash, at);
 }
 
@@ -419,13 +464,37 @@ Status Accounts::set_password(std::string_view name, std::string_view password_h
   return Status::success();
 }
 
-Status Accounts::remove_user(std::string_view name) {
+Status Accounts::remove_user(std::string_view name, std::uint64_t cut_off_ms) {
   const auto user = users_.find(name);
   if (user == users_.end()) return user_not_found(name);
   if (Status status = check_admin_remains({.user = &user->second}); !status.ok()) return status;
+  if (cut_off_ms != 0) set_cut_off(name, user->second.record.cut_off.next(cut_off_ms));
   writer_.erase(Table::kAuth, account_key(kUserPrefix, name));
   for (const auto& identity : user->second.record.identities) by_identity_.erase(identity.first);
   users_.erase(user);
+  return Status::success();
+}
+
+Status Accounts::revoke_logins(schema::AuthChange::Revocation::Reader revocation, Index at,
+                               std::uint64_t cut_off_ms) {
+  const std::string_view name = to_view(revocation.getUser());
+  const User* user = find_user(name);
+  if (user == nullptr) return user_not_found(name);
+  CutOff next = user->record.cut_off.next(cut_off_ms);
+  next.kept = kept_by(revocation);
+  for (unsigned i = 0; i < next.kept.size(); ++i) {
+    if (!user->record.cut_off.revokes(next.kept[i])) continue;
+    return make_error(ErrorCode::kInvalidArgument,
+                      "the certificate {} cannot be kept, because it is already revoked",
+                      to_view(revocation.getKept()[i].getFingerprint()));
+  }
+  set_cut_off(name, std::move(next));
+  return revocation.getKeepPassword() ? Status::success() : set_password(name, "", at);
+}
+
+Status Accounts::restore_logins(std::string_view name) {
+  if (!users_.contains(name) && cut_off(name).time_ms == 0) return user_not_found(name);
+  set_cut_off(name, {});
   return Status::success();
 }
 

@@ -7,6 +7,9 @@
 //   "user ", name  version u8, added at u64, password set at u64, password hash bytes, roles u32
 //                  times name bytes; in version 2 also identities u32 times (name bytes, added at
 //                  u64)
+//
+// A name's cut-off has a record of its own (cut_off.h), which is in memory only while it has a
+// user.
 #pragma once
 
 #include <functional>
@@ -17,6 +20,7 @@
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "service/state/access/cut_off.h"
 #include "service/state/access/rules.h"
 #include "service/state/digest.h"
 
@@ -47,6 +51,7 @@ struct UserRecord {
   Index password_set_at{};
   // See schema/identity.h. Each with the entry that added it.
   std::map<std::string, Index, std::less<>> identities{};
+  CutOff cut_off{};  // not part of the user's stored record
 
   // The identity that this entry added; empty if the user does not have it.
   std::string_view identity_of(Index entry) const;
@@ -61,6 +66,9 @@ struct UserRecord {
 // These return false if the bytes are not a valid record. They leave the name as it is.
 [[nodiscard]] bool decode_role(std::string_view bytes, RoleRecord& role);
 [[nodiscard]] bool decode_user(std::string_view bytes, UserRecord& user);
+
+// The references of the certificates that a valid revocation keeps.
+std::vector<std::string> kept_by(schema::AuthChange::Revocation::Reader revocation);
 
 void encode_rule(const Rule& rule, schema::Rule::Builder out);
 
@@ -97,24 +105,31 @@ class Accounts final {
   const Users& users() const { return users_; }
   const User* find_user(std::string_view name) const;
   const UserRecord* user_with(std::string_view identity) const;
+  // Also of a name that has no user, which reads the tables.
+  CutOff cut_off(std::string_view name) const;
 
   // `at` is the index of the current entry. An error means that nothing changed. Errors: those of
   // validate(), kUserNotFound, kUserExists, kRoleNotFound, kRoleExists, kQuotaExceeded (a limit on
   // their numbers), kInvalidArgument (no administrator would be left, or an identity is taken).
-  Status apply(schema::AuthChange::Reader change, Index at);
+  // `cut_off_ms` is the time for a new cut-off. With zero, the removal of a user sets none.
+  Status apply(schema::AuthChange::Reader change, Index at, std::uint64_t cut_off_ms = 0);
   // See AuthCommand.firstAdmin. Errors: kInvalidArgument, kUserExists, kQuotaExceeded.
   Status add_first_admin(schema::AuthChange::Account::Reader account, Index at);
   // Keeps was_ever_enabled() true after access control was turned off.
   void remember_disabling();
   // Stores another hash of an existing user's password, which stays the same password.
   void replace_hash(std::string_view user, std::string_view password_hash);
+  void set_cut_off(std::string_view name, CutOff cut_off);
 
  private:
   void load();
   Status set_enabled(bool enabled);
   Status add_user(std::string_view name, std::string_view password_hash, Index at);
   Status set_password(std::string_view name, std::string_view password_hash, Index at);
-  Status remove_user(std::string_view name);
+  Status remove_user(std::string_view name, std::uint64_t cut_off_ms);
+  Status revoke_logins(schema::AuthChange::Revocation::Reader revocation, Index at,
+                       std::uint64_t cut_off_ms);
+  Status restore_logins(std::string_view name);
   Status grant_role(std::string_view user_name, std::string_view role_name);
   Status revoke_role(schema::AuthChange::Grant::Reader grant);
   Status add_identity(schema::AuthChange::Binding::Reader binding, Index at);

@@ -177,6 +177,7 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Maintenance.activity", {kGuest}},
         {"Maintenance.close",
          row<s::Maintenance::CloseParams>(kRoot, [](auto p) { p.setId("n1:c1"); })},
+        {"Maintenance.logins", {kRoot}},
         {"SnapshotReader.read", {kBackup}},
         {"Membership.probe",
          row<s::Membership::ProbeParams>(

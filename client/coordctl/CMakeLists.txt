@@ -24,7 +24,7 @@ add_executable(coordctl
   commands/lock_hold.cc commands/group_inspect.cc commands/group_join.cc commands/job_inspect.cc
   commands/lock_inspect.cc commands/member_add.cc commands/members.cc commands/roles.cc
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc
-  commands/activity.cc commands/events.cc commands/watch.cc
+  commands/logins.cc commands/activity.cc commands/events.cc commands/watch.cc
   commands/archive.cc commands/follow.cc
   commands/etcd_password.cc commands/zookeeper_files.cc rights/auth_file.cc)
 target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_archive service_etcd_snapshot

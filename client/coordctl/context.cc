@@ -16,6 +16,7 @@
 #include "client/coordctl/io/text.h"
 #include "client/lib/holds/implied_guards.h"
 #include "client/lib/routing/login_file.h"
+#include "client/lib/routing/logins.h"
 #include "raft/base/encoding.h"
 
 namespace coord::ctl {
@@ -64,6 +65,8 @@ Status Context::load_login_file() {
                         given.login, endpoints.error().message);
     }
     given.endpoints = *endpoints;
+    std::error_code ignored;
+    login_endpoints_ = {std::filesystem::absolute(given.login, ignored), *endpoints};
     uses_login_endpoints_ = !has_certificate;
   }
   if (given.tls.ca_file.empty()) given.tls.ca_file = given.login;
@@ -74,6 +77,8 @@ Status Context::load_login_file() {
 
 Status Context::load_credentials(Credentials wanted) {
   Globals& given = globals_;
+  if (Status placed = internal::check_for_misplaced_secrets(given.tls, given.user); !placed)
+    return placed;
   if (Status loaded = load_login_file(); !loaded) return loaded;
   if (given.tls.cert_file.empty() != given.tls.key_file.empty()) {
     return make_error(ErrorCode::kInvalidArgument, "--tls-cert and --tls-key go together");
@@ -97,11 +102,9 @@ Status Context::load_credentials(Credentials wanted) {
   }
   if (given.password_file.empty() && !given.password.empty()) return {};
   if (given.password_file.empty() && !can_prompt()) {
-    return make_error(
-        ErrorCode::kInvalidArgument,
-        "there is no terminal to ask for the password of {}: pass --password-file, or "
-        "set COORDCTL_PASSWORD",
-        brief(given.user));
+    return make_error(ErrorCode::kInvalidArgument,
+                      "there is no terminal to ask for the password: pass --password-file, or set "
+                      "COORDCTL_PASSWORD");
   }
   Result<Secret> password =
       given.password_file.empty()
@@ -118,7 +121,8 @@ ClientOptions Context::anonymous_options() const {
           .name = "coordctl",
           .tls = globals_.tls,
           .administrative = globals_.administrative,
-          .stay = globals_.stay};
+          .stay = globals_.stay,
+          .login_endpoints = login_endpoints_};
 }
 
 Client& Context::client(milliseconds session_ttl) {
@@ -201,6 +205,8 @@ std::string Context::describe_hold(const Guard& guard) const {
        << (guard.shard ? std::int64_t{*guard.shard} : -1) << ' ' << std::quoted(certificate)
        << std::quoted(globals_.user) << std::hash<std::string_view>()(token.reveal());
   for (const std::string& endpoint : globals_.endpoints) text << std::quoted(endpoint);
+  // The file may name other addresses by the time that a descendant reads it.
+  if (uses_login_endpoints_) text << std::quoted(login_endpoints_.file);
   return text.str();
 }
 
@@ -227,7 +233,8 @@ std::optional<Guard> Context::guard_in(const EnclosingHold& hold) const {
       std::filesystem::equivalent(certificate, globals_.tls.cert_file, ignored);
   if (!same_user || !same_certificate) return std::nullopt;
   for (std::string endpoint; text >> std::quoted(endpoint);) {
-    if (std::ranges::contains(globals_.endpoints, endpoint)) return guard;
+    if (std::ranges::contains(globals_.endpoints, endpoint) || endpoint == login_endpoints_.file)
+      return guard;
   }
   return std::nullopt;
 }

@@ -85,7 +85,8 @@ class Context final {
 
   Globals globals_;
   Printer out_;
-  bool uses_login_endpoints_ = false;
+  bool uses_login_endpoints_ = false;  // and its certificate
+  ClientOptions::LoginEndpoints login_endpoints_;
   // An anonymous file for the command's ClientOptions::token_updates_file; open until the exit.
   int token_updates_ = -1;
   std::optional<Client> client_;

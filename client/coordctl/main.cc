@@ -79,11 +79,19 @@ void add_cluster(CLI::App& app, Action& action) {
   add_upgrade(app, action);
 }
 
+// A longer value of a global flag may be a password, so errors do not show it.
+constexpr std::size_t kShownBytesMax = 7;
+
 std::string true_or_false(const std::string& text) {
   for (const char* word : {"true", "false", "1", "0", "yes", "no", "on", "off"}) {
     if (::strcasecmp(text.c_str(), word) == 0) return std::string();
   }
-  return "must be true or false, not " + brief(text);
+  return "must be true or false" + (text.size() > kShownBytesMax ? "" : ", not " + brief(text));
+}
+
+std::string short_or_duration(const std::string& text) {
+  if (text.size() <= kShownBytesMax || parse_duration(text)) return std::string();
+  return "must be a duration such as 500ms, 10s or 2m";
 }
 
 void add_globals(CLI::App& app, Globals& globals) {
@@ -102,7 +110,8 @@ void add_globals(CLI::App& app, Globals& globals) {
       ->check(true_or_false);
   add_duration(app, "--timeout", globals.timeout,
                "Timeout of a request, including retries; default: 5s")
-      ->envname("COORDCTL_TIMEOUT");
+      ->envname("COORDCTL_TIMEOUT")
+      ->check(short_or_duration);
   app.add_option_function<std::string>(
          "-o,--output",
          [&globals](const std::string& format) {

@@ -30,6 +30,7 @@ coord_library(coord SOURCES
   holds/deadline_watchdog.cc
   routing/directory_cluster_check.cc
   routing/directory_discovery.cc
+  routing/directory_login_file.cc
   routing/directory_redial.cc
   routing/directory_spares.cc
   routing/directory_stay.cc

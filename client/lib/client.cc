@@ -3,6 +3,7 @@
 
 #include "client/lib/handles.h"
 #include "client/lib/holds/implied_guards.h"
+#include "raft/base/date_time.h"
 
 namespace coord {
 namespace {
@@ -360,6 +361,37 @@ Result<AuthChanged> Client::set_password(std::string user, Secret password, mill
 
 Result<AuthChanged> Client::remove_user(std::string user, milliseconds timeout) {
   return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRemoveUser,
+                                                .user = std::move(user),
+                                                .timeout = timeout,
+                                                .clock_ms = unix_time_ms()});
+}
+
+Result<AuthChanged> Client::undo_add_user(std::string user, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kUndoAddUser,
+                                                .user = std::move(user),
+                                                .timeout = timeout});
+}
+
+Result<UserLogins> Client::user_logins(std::string user, milliseconds timeout) {
+  return internal::call(engine_, op::ListLogins{.user = std::move(user), .timeout = timeout});
+}
+
+Result<UserLogins> Client::reconnect_logins(std::string user, milliseconds timeout) {
+  return internal::call(
+      engine_, op::ListLogins{.user = std::move(user), .reconnect = true, .timeout = timeout});
+}
+
+Result<AuthChanged> Client::revoke_logins(std::string user, Revocation revocation,
+                                          milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRevokeLogins,
+                                                .user = std::move(user),
+                                                .timeout = timeout,
+                                                .revocation = std::move(revocation),
+                                                .clock_ms = unix_time_ms()});
+}
+
+Result<AuthChanged> Client::restore_logins(std::string user, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRestoreLogins,
                                                 .user = std::move(user),
                                                 .timeout = timeout});
 }

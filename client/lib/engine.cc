@@ -58,7 +58,8 @@ EnginePtr Engine::start(ClientOptions options) {
   engine->clock_ = rpc::Loop::boot_clock;
   engine->random_ = random_number;
   engine->rereads_credentials_ =
-      !options.password_file.empty() || !options.token_updates_file.empty();
+      !options.password_file.empty() || !options.token_updates_file.empty() ||
+      (!options.tls.cert_file.empty() && options.password.empty() && options.token.empty());
   SignalsBlocked blocked;
   // The thread keeps the engine alive until it exits.
   engine->thread_ = std::thread([engine, options = std::move(options)]() mutable {

@@ -3,7 +3,10 @@
 #include <string.h>
 
 #include <algorithm>
+#include <cctype>
 #include <cstdlib>
+#include <filesystem>
+#include <ranges>
 
 #include "client/lib/routing/login_file.h"
 #include "coord/auth.h"
@@ -15,17 +18,35 @@
 namespace coord {
 namespace {
 
-// Leaves the host to the resolver, so that one wrong name does not disable the other endpoints.
+// DNS's limit on a label also keeps a token or a line of a key from being looked up, and shown.
 bool is_endpoint(std::string_view text) {
   const auto [host, port] = rpc::split_port(text);
   const bool bracketed = host.starts_with('[') && host.ends_with(']');
-  return port.value_or(0) != 0 && !host.empty() &&
-         host.find_first_of(bracketed ? " /\t" : " /\t:") == std::string_view::npos;
+  constexpr std::size_t kLabelBytesMax = 63;
+  const std::string_view signs = bracketed ? "._-[]:%" : "._-";
+  const auto is_plain = [signs](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) != 0 || signs.contains(c);
+  };
+  const auto fits = [](auto label) { return label.size() <= kLabelBytesMax; };
+  return port.value_or(0) != 0 && !host.empty() && std::ranges::all_of(host, is_plain) &&
+         std::ranges::all_of(std::views::split(host, '.'), fits);
 }
 
 std::string with_port(std::string_view endpoint) {
   const std::string completed = std::string(endpoint) + ":4701";
   return is_endpoint(completed) ? completed : std::string(endpoint);
+}
+
+// Does not show the endpoint, which may be a secret.
+Error invalid_endpoint(std::string_view subject, std::string_view endpoint) {
+  const std::size_t scheme = endpoint.find("://");
+  if (scheme == endpoint.npos)
+    return make_error(ErrorCode::kInvalidArgument, "{} is not HOST:PORT", subject);
+  const std::string_view address = endpoint.substr(scheme + 3);
+  const std::string meant = with_port(address.substr(0, address.find('/')));
+  return make_error(ErrorCode::kInvalidArgument, "{} is a URL, not HOST:PORT{}{}", subject,
+                    is_endpoint(meant) ? ": write " + meant : "",
+                    endpoint.starts_with("https://") ? ", and give a login file or a CA" : "");
 }
 
 // Keeps invalid endpoints.
@@ -65,6 +86,8 @@ Status use_login(ClientOptions& options, const std::string& path, bool wants_end
                       endpoints.error().message);
   }
   options.endpoints = std::move(endpoints).value();
+  std::error_code ignored;
+  options.login_endpoints = {std::filesystem::absolute(path, ignored), options.endpoints};
   return {};
 }
 
@@ -111,8 +134,7 @@ Result<ClientOptions> ClientOptions::from_environment() {
                                      std::pair("COORDCTL_STAY", &options.stay)}) {
     const std::optional<bool> value = parse_switch(variable(name));
     if (!value.has_value()) {
-      return make_error(ErrorCode::kInvalidArgument, "{} must be true or false, not {:?}", name,
-                        variable(name));
+      return make_error(ErrorCode::kInvalidArgument, "{} must be true or false", name);
     }
     *option = *value;
   }
@@ -185,20 +207,14 @@ std::string GetResult::value_or(std::string otherwise) const {
 }
 
 Status check_endpoint(std::string_view endpoint) {
-  if (is_endpoint(endpoint)) return {};
-  const std::size_t scheme = endpoint.find("://");
-  const std::string_view address = endpoint.substr(scheme == endpoint.npos ? 0 : scheme + 3);
-  const std::string meant = with_port(address.substr(0, address.find('/')));
-  return make_error(ErrorCode::kInvalidArgument, "{} is {}not HOST:PORT{}{}", endpoint,
-                    scheme == endpoint.npos ? "" : "a URL, ",
-                    is_endpoint(meant) ? ": write " + meant : "",
-                    endpoint.starts_with("https://") ? ", and give a login file or a CA" : "");
+  return is_endpoint(endpoint) ? Status() : Status(invalid_endpoint("an endpoint", endpoint));
 }
 
 Result<std::vector<std::string>> parse_endpoints(std::string_view list) {
   std::vector<std::string> endpoints = split_endpoints(list);
-  for (const std::string& endpoint : endpoints) {
-    if (const Status usable = check_endpoint(endpoint); !usable.ok()) return usable.error();
+  for (std::size_t i = 0; i < endpoints.size(); ++i) {
+    if (!is_endpoint(endpoints[i]))
+      return invalid_endpoint(fmt::format("endpoint {}", i + 1), endpoints[i]);
   }
   if (endpoints.empty()) return make_error(ErrorCode::kInvalidArgument, "no endpoint is given");
   return endpoints;

@@ -205,9 +205,10 @@ rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
   while (!watch->ended()) {
     auto connection = co_await directory_.wait_for(Route::kAny);
     if (!connection.ok()) {
-      // The successor of a signed token may reach the file a little late.
+      // The successor of a signed token or a certificate may reach its file a little late.
       login_deadline = std::min<Instant>(login_deadline, environment_.clock() + timeout_);
-      if (connection.error().code == ErrorCode::kUnauthenticated && has_password_file_ &&
+      if (connection.error().code == ErrorCode::kUnauthenticated &&
+          (has_password_file_ || directory_.logs_in_by_certificate()) &&
           watch->position_is_known() && environment_.clock() < login_deadline) {
         co_await environment_.timer.afterDelay(to_kj(kReopenPauseMax));
         continue;

@@ -112,7 +112,7 @@ class LiveWatch final {
 class Watches final : private kj::TaskSet::ErrorHandler {
  public:
   // A new watch fails if members refuse it as overloaded for `options.timeout`. A running one
-  // waits as long for a new password in `options.password_file`.
+  // waits as long for a new password or certificate in its file.
   Watches(Environment& environment, Directory& directory, const ClientOptions& options)
       : environment_(environment),
         directory_(directory),

@@ -1,7 +1,10 @@
 // The commands cert init and cert issue, which keep a CA and its certificates in a directory.
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <filesystem>
+#include <functional>
 #include <set>
 #include <system_error>
 #include <utility>
@@ -103,11 +106,19 @@ Result<std::string> endpoints_to_issue(const Globals& globals, const fs::path& f
 }
 
 Result<Issuance> prepare_issuance(const Globals& globals, const CertIssueArguments& arguments,
-                                  CertificateSubject subject, const Authority& authority) {
+                                  CertificateSubject subject, const Authority& authority,
+                                  bool needs_old_hosts) {
   const PemPaths paths = paths_to_issue(arguments, subject.name);
   if (!arguments.renew && (is_taken(paths.certificate) || is_taken(paths.key))) {
-    return make_error(ErrorCode::kInUse, "{} exists; --renew issues a new certificate for its key",
+    return make_error(ErrorCode::kInUse, "{} exists; --renew replaces it",
                       (is_taken(paths.key) ? paths.key : paths.certificate).string());
+  }
+  if (needs_old_hosts && !is_taken(paths.certificate)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{0} is missing, and only that file has the addresses to keep: copy it back "
+                      "from {1}'s machine, or name them all, also a load balancer's, as in "
+                      "--member {1}=HOST,HOST",
+                      paths.certificate.string(), subject.name);
   }
   if (is_taken(paths.certificate)) {
     if (Status same = continue_subject(paths, authority, subject); !same) return same.error();
@@ -117,31 +128,65 @@ Result<Issuance> prepare_issuance(const Globals& globals, const CertIssueArgumen
                         paths.key.string());
     }
   }
-  const bool new_key = arguments.new_key || !is_taken(paths.key);
+  const bool is_login = paths.is_login_file() && subject.kind == SubjectKind::kUser;
+  // The old login file may have leaked, and a new certificate for its key would serve the thief.
+  const bool new_key = arguments.new_key || is_login || !is_taken(paths.key);
   const Result<PrivateKey> key = new_key ? generate_key() : read_key(paths.key);
   if (!key) return key.error();
   const Result<std::string> endpoints =
-      paths.is_login_file() && subject.kind == SubjectKind::kUser
-          ? endpoints_to_issue(globals, paths.key, arguments.directory)
-          : std::string();
+      is_login ? endpoints_to_issue(globals, paths.key, arguments.directory) : std::string();
   if (!endpoints) return endpoints.error();
   const milliseconds lifetime =
       arguments.lifetime.value_or(paths.is_login_file() ? kLoginLifetime : kPairLifetime);
+  subject.after_ms = arguments.after_ms;
   const Result<LoginFile> made = authority.issue(subject, lifetime, *endpoints, *key);
   if (!made) return made.error();
   return Issuance{.paths = paths, .made = *made, .new_key = new_key};
 }
 
-Status save_issuance(const CertIssueArguments& arguments, const Issuance& issuance) {
-  const auto save = [](const fs::path& path, const auto& pem, mode_t mode, bool may_replace) {
-    return save_file(path, mode,
-                     may_replace ? PartialFile::IfExists::kReplace : PartialFile::IfExists::kFail,
-                     [&pem](PartialFile& file) { return write_pem(file, pem); });
+// Keeps the mode, and as far as this process may the owner and the group, because a service may
+// read the file through any of them. Another group does not inherit the rights of the old one.
+Status replace_file(const Printer& out, const fs::path& path, const struct stat& old,
+                    const std::function<Status(PartialFile&)>& write) {
+  const bool keeps_group =
+      ::geteuid() == 0 || ::getegid() == old.st_gid || ::group_member(old.st_gid) != 0;
+  const mode_t mode = old.st_mode & (keeps_group ? 0777 : 0707);
+  if (Status saved = save_file(path, mode, PartialFile::IfExists::kReplace, write); !saved)
+    return saved;
+  // save_file() keeps the group only together with the owner.
+  struct stat now {};
+  if (::chown(path.c_str(), static_cast<uid_t>(-1), old.st_gid) != 0 ||
+      ::stat(path.c_str(), &now) != 0 || now.st_uid != old.st_uid) {
+    out.note(fmt::format("{} belonged to {}:{}, which only root can restore: check who can read it",
+                         path.string(), old.st_uid, old.st_gid));
+  }
+  return {};
+}
+
+Status save_issuance(const Printer& out, const CertIssueArguments& arguments,
+                     const Issuance& issuance) {
+  const auto save = [&out](const fs::path& path, const auto& pem, mode_t mode, bool may_replace) {
+    const auto write = [&pem](PartialFile& file) { return write_pem(file, pem); };
+    if (!may_replace) return save_file(path, mode, PartialFile::IfExists::kFail, write);
+    struct stat old {};
+    if (::stat(path.c_str(), &old) == 0) return replace_file(out, path, old, write);
+    return save_file(path, mode, PartialFile::IfExists::kReplace, write);
   };
   const auto& [paths, made, new_key] = issuance;
   if (paths.is_login_file()) return save(paths.key, made, 0600, arguments.renew);
   const Status saved = new_key ? save(paths.key, made.own.key, 0600, arguments.new_key) : Status();
   return saved ? save(paths.certificate, made.own.certificate, 0644, arguments.renew) : saved;
+}
+
+void note_how_to_finish_renewal(const Printer& out, const std::vector<Issuance>& issued) {
+  out.note("copy the new files over the old ones; coordd needs no restart");
+  for (const Issuance& each : issued) {
+    const CertificateSubject subject = subject_of(each.made.own.certificate);
+    if (subject.kind != SubjectKind::kUser || !each.new_key) continue;
+    out.note(
+        fmt::format("the old file works until you run: coordctl user revoke-logins {} --keep {}",
+                    shell_word(subject.name), shell_word(each.paths.certificate.string())));
+  }
 }
 
 void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
@@ -166,7 +211,7 @@ void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
                          shell_word(each.paths.certificate.string()),
                          shell_word(each.paths.key.string())));
   }
-  if (arguments.renew) out.note("copy the new files over the old ones; coordd needs no restart");
+  if (arguments.renew) note_how_to_finish_renewal(out, issued);
   if (expiry_of(issued.front().made.own.certificate) == expiry_of(authority.certificate)) {
     out.note(fmt::format("the lifetime is limited by that of {}", ca.string()));
   }
@@ -220,13 +265,15 @@ ExitCode cert_issue(Context& context, const CertIssueArguments& arguments) {
     const auto subject =
         make_subject(member ? SubjectKind::kMember : SubjectKind::kUser, name, hosts);
     if (!subject) return out.usage(subject.error().message);
+    const bool needs_old_hosts = arguments.renew && member && hosts.empty();
     Result<Issuance> issuance =
-        prepare_issuance(context.globals(), arguments, *subject, *authority);
+        prepare_issuance(context.globals(), arguments, *subject, *authority, needs_old_hosts);
     if (!issuance) return out.fail(issuance.error());
     issued.push_back(*std::move(issuance));
   }
   for (const Issuance& each : issued) {
-    if (const Status saved = save_issuance(arguments, each); !saved) return out.fail(saved.error());
+    if (const Status saved = save_issuance(out, arguments, each); !saved)
+      return out.fail(saved.error());
     print_certificate(out, each.paths, each.made.own.certificate);
   }
   note_how_to_use(out, arguments, issued, authority->signer);

@@ -2,10 +2,10 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
-#include <openssl/bn.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
+#include <openssl/rand.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
@@ -15,7 +15,9 @@
 #include <ctime>
 #include <string_view>
 
+#include "raft/base/date_time.h"
 #include "raft/storage/files.h"
+#include "schema/login_certificate.h"
 
 namespace coord::ctl {
 
@@ -29,12 +31,14 @@ Error openssl_error(std::string_view what) {
   return make_error(ErrorCode::kInternal, "cannot {}: {}", what, reason ? reason : "unknown error");
 }
 
-bool set_random_serial(X509* certificate) {
-  // Positive, and within the 20 bytes of RFC 5280 §4.1.2.2.
-  constexpr int kSerialBits = 127;
-  const std::unique_ptr<BIGNUM, decltype(&BN_free)> serial(BN_new(), BN_free);
-  return serial && BN_rand(serial.get(), kSerialBits, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) == 1 &&
-         BN_to_ASN1_INTEGER(serial.get(), X509_get_serialNumber(certificate)) != nullptr;
+// Positive, and within the 20 bytes of RFC 5280 §4.1.2.2.
+bool set_serial(X509* certificate, std::uint64_t after_ms) {
+  std::string random(kSerialRandomBytes, '\0');
+  if (RAND_bytes(reinterpret_cast<unsigned char*>(random.data()), kSerialRandomBytes) != 1)
+    return false;
+  const std::string serial = marked_serial(std::max(unix_time_ms(), after_ms + 1), random);
+  return ASN1_STRING_set(X509_get_serialNumber(certificate), serial.data(),
+                         static_cast<int>(serial.size())) == 1;
 }
 
 bool set_validity(X509* certificate, milliseconds lifetime, const CertifiedKey* issuer) {
@@ -153,10 +157,10 @@ Result<Certificate> sign_certificate(const CertificateSubject& subject, const Pr
   X509* const made = result.get();
   X509* const signer = issuer != nullptr ? issuer->certificate.get() : made;
   const bool done =
-      made != nullptr && X509_set_version(made, X509_VERSION_3) == 1 && set_random_serial(made) &&
-      set_validity(made, lifetime, issuer) && set_names(made, subject.name, signer) &&
-      X509_set_pubkey(made, key.get()) == 1 && add_extensions(made, subject.kind, signer) &&
-      add_hosts(made, subject.hosts) &&
+      made != nullptr && X509_set_version(made, X509_VERSION_3) == 1 &&
+      set_serial(made, subject.after_ms) && set_validity(made, lifetime, issuer) &&
+      set_names(made, subject.name, signer) && X509_set_pubkey(made, key.get()) == 1 &&
+      add_extensions(made, subject.kind, signer) && add_hosts(made, subject.hosts) &&
       X509_sign(made, (issuer != nullptr ? issuer->key : key).get(), EVP_sha256()) > 0;
   if (!done) return openssl_error("create the certificate of " + subject.name);
   return result;

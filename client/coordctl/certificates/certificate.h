@@ -26,6 +26,7 @@ struct CertificateSubject {
   Kind kind = Kind::kUser;
   std::string name = {};                // the common name
   std::vector<std::string> hosts = {};  // subject alternative names: DNS names and IP addresses
+  std::uint64_t after_ms = 0;           // it counts as issued after this Unix time
 };
 
 struct CertifiedKey {

@@ -1,9 +1,11 @@
 // The command init, which writes the files of a secured cluster into the current folder.
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/file.h>
 
 #include <algorithm>
+#include <cstdint>
 #include <cstdlib>
 #include <ctime>
 #include <fstream>
@@ -165,12 +167,41 @@ std::vector<std::string> further_hosts_of(const PlannedMembers& members) {
   return {};
 }
 
+// A client of root.pem verifies the host that it dials, so a balancer's must be in every member's
+// certificate.
+Result<std::vector<std::string>> with_hosts_of(const std::vector<std::string>& endpoints,
+                                               std::vector<std::string> hosts,
+                                               const PlannedMembers& members) {
+  for (const std::string& endpoint : endpoints) {
+    const Result<std::string> host = host_for_certificate(endpoint);
+    if (!host) return host.error();
+    const auto is_own = [name = lower_case(*host)](const PlannedMember& member) {
+      return name == member.host || name == lower_case(member.name);
+    };
+    if (std::ranges::none_of(members, is_own)) hosts.push_back(*host);
+  }
+  return hosts;
+}
+
+// Whether the member's machine has this host on an interface. A machine's own name often resolves
+// to a loopback address there, and a cloud translates a public IPv4 address to a private one.
+bool can_listen_on(const std::string& host) {
+  in_addr address{};
+  if (::inet_pton(AF_INET, host.c_str(), &address) != 1)
+    return is_ip_address(host) || host == "localhost";
+  const std::uint32_t bits = ntohl(address.s_addr);
+  const auto is_in = [bits](std::uint32_t first, std::uint32_t second, int length) {
+    return (bits ^ (first << 24 | second << 16)) >> (32 - length) == 0;
+  };
+  return is_in(10, 0, 8) || is_in(100, 64, 10) || is_in(127, 0, 8) || is_in(169, 254, 16) ||
+         is_in(172, 16, 12) || is_in(192, 168, 16);
+}
+
 std::string settings_of(const PlannedMember& member, std::vector<std::string> hosts) {
   std::string text = fmt::format("name = {}\ncluster-file = {}\n", member.name, kClusterFile);
-  if (is_ip_address(member.host) || member.host == "localhost") {
+  if (can_listen_on(member.host)) {
     text += fmt::format("listen-client = {}\n", member.client());
   } else {
-    // A machine's own name often resolves to a loopback address there.
     text += fmt::format("listen-client = *:{}\nlisten-peer = *:{}\nadvertise-client = {}\n",
                         member.port, member.port + 1, member.client());
   }
@@ -212,6 +243,8 @@ Status write_new_cluster(const PlannedMembers& members, const std::vector<std::s
     entries.push_back(member.entry());
   }
   if (globals.endpoints_is_flag) endpoints = globals.endpoints;
+  const auto all_hosts = with_hosts_of(endpoints, hosts, members);
+  if (!all_hosts) return all_hosts.error();
   const Result<Authority> authority = create_authority(kAuthorityLifetime);
   if (!authority) return authority.error();
   const auto root = authority->issue({.name = "root"}, kLoginLifetime,
@@ -224,7 +257,7 @@ Status write_new_cluster(const PlannedMembers& members, const std::vector<std::s
   Status done = write_pem(files.add("ca.key", 0600), authority->signer.key);
   if (done) done = write_pem(files.add("ca.crt", 0644), authority->signer.certificate);
   if (done) done = write_pem(files.add("root.pem", 0600), *root);
-  if (done) done = add_member_files(files, members, hosts, *authority);
+  if (done) done = add_member_files(files, members, *all_hosts, *authority);
   // Last, because --if-missing takes it for proof of the others.
   if (done) done = files.add(kClusterFile, 0644).append(text);
   if (done) done = files.publish();

@@ -1,5 +1,6 @@
 // Flags and help of init, cert, user, role, auth, login, logout and whoami.
 #include <cstddef>
+#include <ctime>
 #include <memory>
 #include <string>
 #include <vector>
@@ -7,6 +8,7 @@
 #include "client/coordctl/cli/cli.h"
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/date_time.h"
 
 namespace coord::ctl {
 
@@ -73,17 +75,28 @@ void add_cert_issue(CLI::App& cert, Action& action) {
       ->check(not_empty);
   add_duration(command, "--valid-for", arguments->lifetime,
                "Lifetime of the certificates; default: 730d, or 3650d in a login file or NAME.pem");
+  // Not add_time(), which refuses the far future: a wrong clock may have put a revocation there.
+  const auto take_after = [arguments](const std::string& text) {
+    const auto time = parse_date_time(text, static_cast<std::uint64_t>(std::time(nullptr)) * 1000);
+    if (!time) throw CLI::ValidationError("--after", "must be a time, as in 2024-05-01T14:30:00Z");
+    arguments->after_ms = *time;
+  };
+  command
+      .add_option_function<std::string>(
+          "--after", take_after, "Count as issued after this time, which a refused login names")
+      ->type_name("TIME");
   auto* renew = command.add_flag("--renew", arguments->renew,
-                                 "Replace existing certificates, and keep their keys");
-  command.add_flag("--new-key", arguments->new_key, "With --renew: replace the keys too")
+                                 "Replace existing certificates; a login file gets a new key");
+  command.add_flag("--new-key", arguments->new_key, "With --renew: replace all other keys too")
       ->needs(renew);
   command.footer(
       "Writes DIR/NAME.crt and DIR/NAME.key. List every host name and address that clients use\n"
       "for a member, including 127.0.0.1 for clients on its own machine. Ports are ignored, so\n"
       "the value of --initial-cluster works as it is. --renew replaces each file atomically,\n"
-      "and keeps a member's hosts unless new ones are given. In a folder of coordctl init, it\n"
-      "renews NAME.pem, and puts all CAs of ca.crt into it. A login file keeps its endpoints, and\n"
-      "a new one gets those of root.pem, unless --endpoints is given.\n\n"
+      "and keeps its mode. It needs a member's old file for the hosts, unless new ones are given.\n"
+      "In a folder of coordctl init, it renews NAME.pem, and puts all CAs of ca.crt into it. A\n"
+      "login file keeps its endpoints, and a new one gets those of root.pem, unless --endpoints\n"
+      "is given. A user's old file works until coordctl user revoke-logins.\n\n"
       "  coordctl cert issue pki --member n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --user root\n"
       "  coordctl cert issue pki --member n4 --host 10.0.0.4 --host n4.example.org\n"
       "  coordctl cert issue . --renew --member n1,n2,n3 --user root\n"
@@ -151,6 +164,44 @@ void add_binding(CLI::App& command, AccountArguments& arguments) {
       ->required();
 }
 
+void add_user_logins(CLI::App& user, Action& action) {
+  CLI::App& list = *user.add_subcommand("logins", "List the login files that are connected");
+  auto listed = bind_arguments<LoginsArguments>(list, action, user_logins);
+  auto* name = list.add_option("NAME", listed->user, "The user; default: all")->check(not_empty);
+  list.add_flag("--reconnect", listed->reconnect,
+                "First make the user's clients connect again, with their current files")
+      ->needs(name);
+  list.footer(
+      "A connection keeps the certificate that it began with, so check a rollout with "
+      "--reconnect.\n"
+      "Holders keep their locks through it.\n\n"
+      "  coordctl user logins billing --reconnect");
+
+  CLI::App& revoke =
+      *user.add_subcommand("revoke-logins", "End a user's login files and password, at once");
+  auto revoked = bind_arguments<LoginsArguments>(revoke, action, user_revoke_logins);
+  revoke.add_option("NAME", revoked->user, "The user")->required()->check(not_empty);
+  add_repeatable(
+      revoke, "--keep", "FILE",
+      [revoked](const std::string& file) { revoked->kept_files.push_back(file); },
+      "A login file or certificate that goes on working; up to 8");
+  revoke.add_flag("--keep-password", revoked->keep_password, "Leave the password and its tokens");
+  revoke.footer(
+      "Ends every certificate with the user's name that was issued so far. Later ones work. The\n"
+      "user's roles, identities and locks stay.\n\n"
+      "  coordctl cert issue . --renew --user billing\n"
+      "  coordctl user revoke-logins billing --keep billing.pem");
+
+  CLI::App& restore =
+      *user.add_subcommand("restore-logins", "Let all revoked login files of a name work again");
+  restore
+      .add_option("NAME",
+                  bind_arguments<LoginsArguments>(restore, action, user_restore_logins)->user,
+                  "The user, who may have been removed")
+      ->required()
+      ->check(not_empty);
+}
+
 void add_user(CLI::App& app, Action& action) {
   CLI::App& user = *app.add_subcommand("user", "Manage users and their roles");
   user.require_subcommand(1);
@@ -188,14 +239,14 @@ void add_user(CLI::App& app, Action& action) {
       "  coordctl user add api --identity spiffe://example.org/ns/billing/sa/api\n"
       "  coordctl user add billing --role billing --password-stdin < billing.password");
 
-  CLI::App& passwd = *user.add_subcommand("passwd", "Change a password, and end the user's logins");
+  CLI::App& passwd = *user.add_subcommand("passwd", "Change a password, and end its tokens");
   auto changed = bind_arguments<AccountArguments>(passwd, action, user_passwd);
   passwd.add_option("NAME", changed->name, "The user; default: the one who is logged in")
       ->check(not_empty)
       ->check(no_password_in);
   add_password_flags(passwd, *changed);
 
-  CLI::App& remove = *user.add_subcommand("remove", "Remove a user, and end the user's logins");
+  CLI::App& remove = *user.add_subcommand("remove", "Remove a user, and revoke its login files");
   add_name(remove, action, user_remove, "NAME", "The user");
   CLI::App& evict =
       *user.add_subcommand("evict", "End all leases, sessions, locks and shards of a user");
@@ -219,6 +270,7 @@ void add_user(CLI::App& app, Action& action) {
   auto unbound = bind_arguments<AccountArguments>(unbind, action, user_unbind);
   add_binding(unbind, *unbound);
   add_ensure(unbind, unbound->ensure);
+  add_user_logins(user, action);
 }
 
 void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
@@ -390,7 +442,7 @@ void add_init(CLI::App& app, Action& action) {
   command.footer(
       "Writes into the current folder, and overwrites nothing: cluster.conf, the CA as ca.crt and\n"
       "ca.key, the administrator's login file root.pem, and each member's NAME.conf and NAME.pem.\n"
-      "--endpoints sets other addresses in root.pem than those of the members.\n\n"
+      "--endpoints puts other addresses into root.pem, and their hosts into the certificates.\n\n"
       "  coordctl init n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --host coord.example.org\n"
       "  coordctl init n1=localhost:4701,n2=localhost:4711,n3=localhost:4721\n"
       "  coordctl init --add n4=10.0.0.4");

@@ -365,6 +365,7 @@ struct CertIssueArguments {
   std::string login;  // one file, instead of NAME.crt and NAME.key
   bool renew = false;
   bool new_key = false;
+  std::uint64_t after_ms = 0;  // as in CertificateSubject
 };
 ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
 struct InitArguments {
@@ -403,6 +404,15 @@ struct GrantArguments {
   Gain gain = Gain::kRefuse;
 };
 ExitCode user_grant(Context& context, const GrantArguments& arguments);
+struct LoginsArguments {
+  std::string user;  // for user_logins, empty: all users
+  bool reconnect = false;
+  std::vector<std::string> kept_files = {};
+  bool keep_password = false;
+};
+ExitCode user_logins(Context& context, const LoginsArguments& arguments);
+ExitCode user_revoke_logins(Context& context, const LoginsArguments& arguments);
+ExitCode user_restore_logins(Context& context, const LoginsArguments& arguments);
 struct EvictArguments {
   std::string user;
   bool skip_delay = false;

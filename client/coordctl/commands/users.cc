@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -57,14 +58,6 @@ ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const s
   return ExitCode::kOk;
 }
 
-Result<UserInfo> fetch_user(Client& client, const std::string& name) {
-  const Result<std::vector<UserInfo>> users = client.user_list();
-  if (!users) return users.error();
-  const auto user = std::ranges::find(*users, name, &UserInfo::name);
-  if (user != users->end()) return *user;
-  return make_error(ErrorCode::kUserNotFound, "there is no user {}", printable(name));
-}
-
 Status check_identities(const AccountArguments& arguments) {
   for (const std::string& identity : arguments.identities) {
     if (Status valid = validate_identity(identity); !valid.ok()) return valid;
@@ -106,22 +99,30 @@ Result<bool> check_roles(Client& client, const AccountArguments& arguments) {
 
 // The steps after the user was added. If one fails, removes the user again.
 Result<AuthChanged> complete_user(Context& context, const AccountArguments& arguments,
-                                  Result<AuthChanged> changed, bool needs_own_role) {
+                                  Result<AuthChanged> changed, bool needs_own_role,
+                                  const std::optional<NewLogin>& login) {
   Client& client = context.client();
   const std::string& user = arguments.name;
+  const std::uint64_t cut_off_ms = changed->cut_off_ms;
+  NewFiles files;
   if (!arguments.identities.empty()) changed = bind_identities(client, arguments);
   if (changed && needs_own_role) changed = client.add_role(user);
   const bool added_role = changed && needs_own_role;
   for (const std::string& role : arguments.roles) {
     if (changed) changed = client.grant_role(user, role);
   }
-  if (changed && !arguments.login.empty()) {
-    if (Status works = try_login_file(context, arguments.login); !works) changed = works.error();
+  if (changed && login) {
+    const Status works = write_login_file(context, *login, cut_off_ms, files);
+    if (!works) changed = works.error();
   }
-  if (changed) return changed;
+  if (changed) {
+    files.keep();
+    if (cut_off_ms != 0 && !login) note_revoked_name(context.out(), user, cut_off_ms);
+    return changed;
+  }
   Error error = changed.error();
   if (added_role) (void)client.remove_role(user);
-  if (!client.remove_user(user)) {
+  if (!client.undo_add_user(user)) {
     error.message += arguments.login.empty() ? "; the user was added: repeat this with --ensure"
                                              : "; the user was added: remove it, and repeat this";
   }
@@ -174,6 +175,14 @@ ExitCode update_user(Context& context, const AccountArguments& arguments,
 
 }  // namespace
 
+Result<UserInfo> fetch_user(Client& client, const std::string& name) {
+  const Result<std::vector<UserInfo>> users = client.user_list();
+  if (!users) return users.error();
+  const auto user = std::ranges::find(*users, name, &UserInfo::name);
+  if (user != users->end()) return *user;
+  return make_error(ErrorCode::kUserNotFound, "there is no user {}", printable(name));
+}
+
 Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
                             const std::string& user) {
   constexpr std::size_t kAdvisedBytesMin = 8;
@@ -218,11 +227,11 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   if (!needs_own_role) return out.fail(needs_own_role.error());
   Result<Secret> password = new_password(out, arguments, user);
   if (!password) return out.usage(password.error().message);
-  NewFiles files;
+  std::optional<NewLogin> login;
   if (!arguments.login.empty()) {
-    const Status written =
-        write_login_file(context.globals(), {.user = user, .file = arguments.login}, files);
-    if (!written) return out.fail(written.error());
+    Result<NewLogin> prepared = prepare_login_file(context, user, arguments.login);
+    if (!prepared) return out.fail(prepared.error());
+    login = *std::move(prepared);
   }
   Result<AuthChanged> changed = arguments.ensure
                                     ? context.client().ensure_user(user, *std::move(password))
@@ -235,9 +244,8 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   }
   if (!changed) return out.fail(changed.error());
   if (changed->existed) return update_user(context, arguments, std::move(changed));
-  changed = complete_user(context, arguments, std::move(changed), *needs_own_role);
+  changed = complete_user(context, arguments, std::move(changed), *needs_own_role, login);
   if (!changed) return out.fail(changed.error());
-  files.keep();
   if (*needs_own_role) {
     out.note(
         fmt::format("created the role {}, without rights: coordctl role allow grants them", user));
@@ -296,7 +304,7 @@ ExitCode user_passwd(Context& context, const AccountArguments& arguments) {
   return report_auth_change(
       out, context.client().set_password(user, *std::move(password)),
       json_done("changed").bytes("user", user),
-      fmt::format("{} the password of {}, and ended that user's logins",
+      fmt::format("{} the password of {}, and ended its tokens; login files are not affected",
                   arguments.no_password ? "removed" : "changed", escape(user)));
 }
 
@@ -306,8 +314,15 @@ ExitCode user_remove(Context& context, const NameArguments& arguments) {
   if (!changed)
     return fail_unless_gone(context.out(), changed.error(), arguments.ensure,
                             json_done("unchanged").bytes("user", name));
-  return report_auth_change(context.out(), changed, json_done("removed").bytes("user", name),
-                            "removed user " + escape(name));
+  const ExitCode code =
+      report_auth_change(context.out(), changed, json_done("removed").bytes("user", name),
+                         "removed user " + escape(name));
+  if (changed->cut_off_ms == 0) {
+    context.out().note(
+        "if the name is used again, so can its old login files: it is a member's name, or the "
+        "upgrade is not finished");
+  }
+  return code;
 }
 
 ExitCode user_evict(Context& context, const EvictArguments& arguments) {

@@ -1,6 +1,7 @@
-// Reporting that is shared by the commands on users (users.cc) and on roles (roles.cc).
+// Reporting that is shared by the commands on users (users.cc, logins.cc) and on roles (roles.cc).
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 #include "client/coordctl/commands/commands.h"
@@ -26,6 +27,12 @@ ExitCode report_unchanged(const Printer& out, JsonWriter fields, const std::stri
 // Reads or asks for the password that the flags select. Empty: none.
 Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
                             const std::string& user);
+
+// Fails with kUserNotFound.
+Result<UserInfo> fetch_user(Client& client, const std::string& name);
+
+// For a new user whose name has a cut-off: names the two remedies.
+void note_revoked_name(const Printer& out, const std::string& user, std::uint64_t cut_off_ms);
 
 // Fails with kRoleNotFound, and suggests a similar name.
 Result<RoleInfo> find_role(Client& client, const std::string& name);

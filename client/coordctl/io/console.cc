@@ -11,6 +11,7 @@
 
 #include "client/coordctl/io/text.h"
 #include "schema/limits.h"
+#include "schema/rpc/secret_text.h"
 
 namespace coord::ctl {
 
@@ -130,7 +131,7 @@ void to_standard_error(const std::string& line) {
 }  // namespace
 
 void Printer::error_line(std::string_view name, std::string_view bytes, Outcome outcome) const {
-  const std::string message = one_line(bytes);
+  const std::string message = one_line(rpc::hide_secrets(bytes));
   if (json_) {
     JsonWriter json = json_object().text("error", name).text("message", message);
     to_standard_error(json.text("outcome", to_string(outcome)).end_object().take());
@@ -175,8 +176,12 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
      "check the name and the password; an administrator can set another with coordctl user passwd",
      ErrorCause::kWrongPassword},
     {ErrorCode::kUnauthenticated,
-     "an administrator can create it with coordctl user add NAME --no-password",
+     "an administrator can add the user, with a new file: coordctl user add NAME --login FILE",
      ErrorCause::kCertificateOfNoUser},
+    {ErrorCode::kUnauthenticated,
+     "use the user's current login file; if this one is new, a clock is wrong: issue it again "
+     "with coordctl cert issue --after and the time of the revocation",
+     ErrorCause::kCertificateRevoked},
     {ErrorCode::kUnauthenticated,
      "replace COORDCTL_TOKEN with one from coordctl login, or unset it", ErrorCause::kInvalidToken},
     {ErrorCode::kUnauthenticated,
@@ -221,7 +226,7 @@ ExitCode Printer::fail(ExitCode code, std::string_view name, std::string_view me
 }
 
 void Printer::note(std::string_view text) const {
-  if (!json_) to_standard_error("coordctl: " + one_line(text));
+  if (!json_) to_standard_error("coordctl: " + one_line(rpc::hide_secrets(text)));
 }
 
 bool Printer::finish() const {

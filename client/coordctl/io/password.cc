@@ -17,6 +17,7 @@
 #include "client/coordctl/io/text.h"
 #include "schema/identity.h"
 #include "schema/rpc/line_reader.h"
+#include "schema/rpc/secret_text.h"
 
 namespace coord::ctl {
 
@@ -108,6 +109,8 @@ Result<Secret> read_password(const Printer& out, int file, std::string_view name
 }
 
 Result<Secret> read_password_file(const Printer& out, const std::string& path) {
+  const Status is_path = rpc::check_is_path("the password file (COORDCTL_PASSWORD_FILE)", path);
+  if (!is_path) return is_path.error();
   const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (file < 0) {
     return make_error(ErrorCode::kIo, "cannot open the password file {}: {}", path,

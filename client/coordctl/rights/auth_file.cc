@@ -120,6 +120,8 @@ class ClusterRights final {
           return left.push_back(std::move(step));
         }
         record(changed);
+        if (stage == Stage::kAddUser && changed && changed->cut_off_ms != 0)
+          note_revoked_name(out_, step.user, changed->cut_off_ms);
       }
     };
     std::vector<std::jthread> threads;

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "coord/values.h"
+#include "schema/records.h"
 
 namespace coord {
 
@@ -95,6 +96,15 @@ struct AuthChanged {
   // Set only by ensure_user().
   bool existed = false;
   bool password_changed = false;
+  // Unix time. The name's certificates from until then are revoked; 0: none is. Set by add_user()
+  // and revoke_logins(), and by remove_user() if that has revoked them.
+  std::uint64_t cut_off_ms = 0;
+};
+
+// What Client::revoke_logins() spares.
+struct Revocation {
+  std::vector<LoginCertificate> kept = {};  // at most 8, as user_logins() lists them
+  bool keep_password = false;
 };
 
 // The client's identity, as one member sees it.

@@ -20,8 +20,8 @@
 // be determined. Destroying the Client completes outstanding operations with kCancelled. A lock
 // that is still held then is lost, and passes on only when its session has expired.
 //
-// A client uses one cluster. If its endpoints belong to different clusters, every operation fails
-// with kWrongCluster.
+// A client uses one cluster. If its endpoints belong to different clusters, and none has a majority
+// of them, every operation fails with kWrongCluster.
 //
 // After fork() the Client works only in the parent. In the child every operation fails immediately;
 // create a new Client there.
@@ -90,6 +90,12 @@ struct ClientOptions {
   bool stay = false;
   // Replaces `name` for sessions and their locks, but not for quotas or as the author of changes.
   std::string session_name = {};
+  // Where `endpoints` came from. Unless you have changed them since, the client reads the file's
+  // line again after a failure, and so follows a cluster that moves.
+  struct LoginEndpoints {
+    std::string file = {};
+    std::vector<std::string> endpoints = {};
+  } login_endpoints = {};
 
   // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
   // COORDCTL_LOGIN, _ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER,
@@ -518,7 +524,20 @@ class Client {
   // Invalidates the user's tokens. Users may change their own password; the client that does so
   // continues with the new one.
   Result<AuthChanged> set_password(std::string user, Secret password, milliseconds timeout = {});
+  // Also revokes the certificates that were issued for the name so far, in case it is used again.
   Result<AuthChanged> remove_user(std::string user, milliseconds timeout = {});
+  // Removes a user who was just added, and revokes no certificate.
+  Result<AuthChanged> undo_add_user(std::string user, milliseconds timeout = {});
+  // The certificates with which the user is connected. With an empty name, those of all users.
+  Result<UserLogins> user_logins(std::string user, milliseconds timeout = {});
+  // The same. Then the members close those connections, about 200 a second.
+  Result<UserLogins> reconnect_logins(std::string user, milliseconds timeout = {});
+  // Ends the logins by every certificate with the user's name that was issued so far, and by the
+  // password. Identities stay. Fails with kInvalidArgument if that would end this client's login.
+  Result<AuthChanged> revoke_logins(std::string user, Revocation revocation = {},
+                                    milliseconds timeout = {});
+  // Lets all of the name's certificates log in again.
+  Result<AuthChanged> restore_logins(std::string user, milliseconds timeout = {});
   // Kills all leases and sessions of a user, also of a removed one, and ends its workers'
   // promises to return. The timeout applies to each step. After an error, call it again.
   Result<Evicted> evict_user(std::string user, milliseconds timeout = {});

@@ -356,6 +356,9 @@ struct ChangeAuth {
     kEnsureUser,
     kAddIdentity,
     kRemoveIdentity,
+    kUndoAddUser,
+    kRevokeLogins,
+    kRestoreLogins,
   };
   Kind kind;
   // Each kind uses the arguments of its function in Client.
@@ -366,6 +369,14 @@ struct ChangeAuth {
   milliseconds timeout{0};
   std::string identity = {};
   Gain gain = Gain::kAllow;
+  Revocation revocation = {};
+  std::uint64_t clock_ms = 0;  // Unix time on this machine, which may have issued the certificates
+};
+struct ListLogins {
+  using Response = Result<UserLogins>;
+  std::string user;
+  bool reconnect = false;
+  milliseconds timeout{0};
 };
 struct ListUsers {
   using Response = Result<std::vector<UserInfo>>;

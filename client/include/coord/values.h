@@ -629,7 +629,7 @@ struct MembersProgress {
 
 // Checks for HOST:PORT. The kInvalidArgument message suggests a correction where possible.
 Status check_endpoint(std::string_view endpoint);
-// Parses "HOST:PORT,HOST" like coordctl. kInvalidArgument names the invalid endpoint.
+// Parses "HOST:PORT,HOST" like coordctl. kInvalidArgument has the invalid one's number.
 Result<std::vector<std::string>> parse_endpoints(std::string_view list);
 
 }  // namespace coord

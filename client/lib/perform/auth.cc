@@ -72,6 +72,13 @@ void encode_rules(schema::RoleInfo::Builder target, const op::ChangeAuth& op) {
   }
 }
 
+void encode_revocation(schema::AuthChange::Revocation::Builder target, const op::ChangeAuth& op) {
+  target.setUser(to_text(op.user));
+  target.setKeepPassword(op.revocation.keep_password);
+  auto kept = target.initKept(static_cast<unsigned>(op.revocation.kept.size()));
+  for (unsigned i = 0; i < kept.size(); ++i) encode_certificate(op.revocation.kept[i], kept[i]);
+}
+
 void encode_auth_change(schema::AuthChange::Builder target, const op::ChangeAuth& op) {
   switch (op.kind) {
     case AuthKind::kEnable:
@@ -84,7 +91,16 @@ void encode_auth_change(schema::AuthChange::Builder target, const op::ChangeAuth
     case AuthKind::kSetPassword:
       return encode_account(target.initSetPassword(), op);
     case AuthKind::kRemoveUser:
+      target.initCutOff().setClockMs(op.clock_ms);
       return target.setRemoveUser(to_text(op.user));
+    case AuthKind::kUndoAddUser:
+      target.initCutOff().setOmit(true);
+      return target.setRemoveUser(to_text(op.user));
+    case AuthKind::kRevokeLogins:
+      target.initCutOff().setClockMs(op.clock_ms);
+      return encode_revocation(target.initRevokeLogins(), op);
+    case AuthKind::kRestoreLogins:
+      return target.setRestoreLogins(to_text(op.user));
     case AuthKind::kGrantRole:
       return encode_grant(target.initGrantRole(), op);
     case AuthKind::kRevokeRole:
@@ -162,7 +178,8 @@ rpc::Task<bool> is_unlisted(Core& core, Instant deadline, std::string name) {
 // user, with another password, for its own.
 rpc::Task<std::optional<ErrorCode>> error_if_repeated(Core& core, const op::ChangeAuth& op,
                                                       Instant deadline) {
-  if (op.kind == AuthKind::kRemoveUser) co_return ErrorCode::kUserNotFound;
+  if (op.kind == AuthKind::kRemoveUser || op.kind == AuthKind::kUndoAddUser)
+    co_return ErrorCode::kUserNotFound;
   if (op.kind == AuthKind::kRemoveRole) co_return ErrorCode::kRoleNotFound;
   // Leave most of the time to the change itself.
   const Instant now = core.environment().clock();
@@ -220,6 +237,7 @@ rpc::Task<Status> perform(Core& core, op::ChangeAuth& op, AuthChanged& result) {
       result.unconfirmed = to_strings(answer.getUnconfirmed());
       result.existed = answer.getExisted();
       result.password_changed = answer.getPasswordChanged();
+      result.cut_off_ms = answer.getCutOffMs();
       return {};
     });
   };
@@ -258,6 +276,16 @@ rpc::Task<Status> perform(Core& core, op::EvictUser& op, Evicted& result) {
     status = co_await core.calls().retry(call, send);
   }
   co_return status;
+}
+
+rpc::Task<Status> perform(Core& core, op::ListLogins& op, UserLogins& result) {
+  const Call call = core.long_call(op.timeout, {.route = Route::kAny, .leader_waits = true});
+  return core.calls().retry(call, [&](Attempt attempt) {
+    auto request = attempt.connection.maintenance().loginsRequest();
+    request.setUser(to_text(op.user));
+    request.setReconnect(op.reconnect);
+    return attempt.send(kj::mv(request), [&](auto answer) { result = to_user_logins(answer); });
+  });
 }
 
 rpc::Task<Status> perform(Core& core, op::ListUsers& op, std::vector<UserInfo>& result) {

@@ -18,7 +18,8 @@ namespace coord::internal {
   X(ReadSnapshot) X(Health) X(LogLevel) X(GetActivity) X(CloseActivity) X(ListClusterEvents) \
   X(FinishUpgrade) X(EvictUser) X(ReadLog) X(CallJob) X(FinishAttempt) X(ShowJob) X(ListJobs) \
   X(ChangeSetting) X(ListSettings) X(GetAuthStatus) X(Login) X(Logout) X(ChangeAuth) X(ListUsers) \
-  X(ListRoles) X(ProbeMember) X(ChangeMembers) X(Progress) X(DrainMember) X(TransferLeadership)
+  X(ListRoles) X(ProbeMember) X(ChangeMembers) X(Progress) X(DrainMember) X(TransferLeadership) \
+  X(ListLogins)
 // clang-format on
 
 struct NoValue {};

@@ -204,6 +204,12 @@ rpc::Task<std::shared_ptr<Connection>> Dialer::dial_at(std::string address, std:
   co_return std::make_shared<Connection>(address, kj::mv(stream), environment_.timer);
 }
 
+std::uint64_t Dialer::tls_version() {
+  if (tls_context_ == nullptr) return 0;
+  tls_context_->refresh();
+  return tls_context_->reloads();
+}
+
 kj::Promise<Dialer::Resolved> Dialer::look_up(const std::string& address) {
   kj::Network& network = tls_.enabled() ? *tls_network_ : environment_.network;
   auto remember = [this, address](kj::Own<kj::NetworkAddress> found) {

@@ -157,6 +157,8 @@ class Dialer final : private kj::TaskSet::ErrorHandler {
                                                       std::string& pending_step);
   // Connects to one of the numeric addresses that OnLookup got. Throws if that fails.
   rpc::Task<std::shared_ptr<Connection>> dial_at(std::string address, std::string numeric);
+  // Changes when the TLS files for new connections do.
+  std::uint64_t tls_version();
   // Resolves the address now, in case DNS is down when it is needed. Only after a dial() succeeded.
   void prefetch(const std::string& address) { (void)look_up(address); }
 

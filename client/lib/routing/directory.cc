@@ -37,6 +37,10 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
       dialer_(environment, options.tls, std::bind_front(&Directory::check_name, this)),
       changed_(std::move(changed)),
       timeout_(options.timeout),
+      login_file_(options.login_endpoints.endpoints == options.endpoints
+                      ? options.login_endpoints.file
+                      : ""),
+      next_reread_(environment.clock() + kRereadInterval),
       stay_(options.stay),
       tasks_(*this) {
   for (const std::string& address : options.endpoints) {
@@ -182,6 +186,8 @@ std::shared_ptr<Connection> Directory::pick_voter() {
 
 void Directory::connect_next() {
   if (closed_ || !wanted_ || (racing_ && !urgent_)) return;
+  take_new_certificate();
+  if (check_passed_ && !has_connection()) reread_endpoints_soon();
   while (Endpoint* candidate = next_candidate()) {
     start_connecting(*candidate);
     if (!urgent_) break;
@@ -233,6 +239,7 @@ Directory::Endpoint* Directory::next_candidate() {
 void Directory::start_connecting(Endpoint& endpoint) {
   endpoint.connecting = true;
   endpoint.connecting_since = environment_.clock();
+  if (endpoint.withdrawn == nullptr) endpoint.tls_version = dialer_.tls_version();
   tasks_.add(connect_to(endpoint));
 }
 
@@ -312,6 +319,7 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   const Duration pause = environment_.jittered(endpoint.backoff.next());
   endpoint.not_before = std::max(environment_.clock() + pause, retry_time(error));
   if (leader_ == &endpoint) mark_leader_unreachable();
+  reread_endpoints_soon();
   // Try the next endpoint now instead of after kStagger.
   if (wanted_) {
     if (Endpoint* candidate = next_candidate()) start_connecting(*candidate);
@@ -358,6 +366,7 @@ void Directory::set_aside(const std::shared_ptr<Connection>& connection) {
 }
 
 void Directory::connect_if_alone() {
+  reread_endpoints_soon();
   if (reached() == 0) {
     // Redials that found no spare connection must not slow down those that a session depends on.
     for (const auto& each : endpoints_) {

@@ -16,6 +16,7 @@
 //
 // Every response carries a membership version, and a newer one triggers a refresh. An idle client
 // also refreshes periodically, because all of its original endpoints may eventually be replaced.
+// A login file may name their successors: see directory_login_file.cc.
 #pragma once
 
 #include <kj/async.h>
@@ -100,6 +101,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Hold the result during the renewal of a lease that is no session.
   std::shared_ptr<char> track_renewal() const { return renewals_; }
 
+  bool logs_in_by_certificate() const { return logins_.by_certificate(); }
   bool stays() const { return stay_; }
   // A client that stays then prefers its other members, until this one has recovered.
   void pass_over(Connection& connection);
@@ -128,6 +130,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   static constexpr Duration kMembersInterval = seconds(10);
   // Long, because a busy member has wasted its work on a handshake that is given up.
   static constexpr Duration kConnectTimeout = seconds(8);
+  // The shortest time between two readings of the login file's addresses.
+  static constexpr Duration kRereadInterval = seconds(1);
   // An attempt to connect that has taken this long is slow.
   static constexpr Duration kRedialAfter = milliseconds(500);
   // How long after its first login a client that stays waits for the first address in its order.
@@ -147,6 +151,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     MemberId member;        // the one that is expected at this address
     std::size_t place = 0;  // of the address, in the order of a client that stays
     bool configured = false;
+    bool in_login_file = false;     // when that was last reread
+    std::uint64_t tls_version = 0;  // of the last new connection: see Dialer::tls_version()
     bool connecting = false;
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
@@ -166,6 +172,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool belongs = false;
     // The last attempt reached a member of another cluster.
     bool foreign = false;
+    ClusterId cluster;  // of the last member that it reached
     // The latest check of a name with several addresses.
     std::shared_ptr<NameCheck> name_check = std::make_shared<NameCheck>();
     std::string split;  // the message if they belong to different clusters
@@ -232,20 +239,30 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Returns null on failure, which only the ordinary attempts report.
   rpc::Task<std::shared_ptr<Connection>> open_another(std::string address);
 
+  // Changes of the login file (directory_login_file.cc).
+  void reread_endpoints_soon();
+  void reread_endpoints();
+  // Ends the backoff at the endpoints that have refused a certificate that is now replaced.
+  void take_new_certificate();
+
   // Refused logins (directory_logins.cc).
   Instant retry_time(const Error& error) const;
   void check_rejection();
 
   // Cluster check (directory_cluster_check.cc).
-  Status admit(const Endpoint& endpoint, const Connection& connection);
+  Status admit(Endpoint& endpoint, const Connection& connection);
   bool should_switch_cluster(const Endpoint& endpoint,
                              const Connection::LoginInfo& login_info) const;
   void forget_cluster();
   Duration name_wait() const;
   bool cluster_check_passed();
   bool majority_in_cluster() const;
+  // True for a configured endpoint of another cluster, unless it is a member that lost its disk.
+  bool disputes(const Endpoint& endpoint) const;
+  // True while a new client waits for the endpoints that may give a cluster its majority.
+  bool awaits_votes() const;
   void check_name(const std::string& name, const std::vector<std::string>& addresses);
-  rpc::Task<void> check_address(Endpoint& endpoint, std::string address);
+  rpc::Task<void> check_address(std::string name, std::string address);
   void check_endpoints();
   bool connect_unchecked();
   void update_refusal();
@@ -259,6 +276,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   };
   void update_view(const ClusterView& view);
   void update_members(const ClusterView& view);
+  // False for endpoints that the user gave, which may be aliases, and for those in use.
+  bool may_forget(const Endpoint& endpoint) const;
   bool is_last_resort(const Endpoint& endpoint) const;
   // True if some unconnected voter has neither failed nor been slow to connect.
   bool is_voter_pending() const;
@@ -287,6 +306,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   Dialer dialer_;
   std::function<void()> changed_;
   const milliseconds timeout_;
+  const std::string login_file_;  // empty unless the endpoints came from one
+  Instant next_reread_;
   const bool stay_;               // leader_ is then always null
   std::uint64_t order_seed_ = 0;  // see rank()
   std::uint64_t passes_ = 1;      // the highest Connection::passed_over

@@ -2,7 +2,7 @@
 //
 // Members started without --initial-cluster each form their own cluster, and each would grant the
 // same lock. So every configured endpoint is asked for its cluster id before the first request is
-// sent.
+// sent. If they differ, the client uses the cluster that a majority of them belongs to, or fails.
 //
 // The check can compare only the endpoints that respond. If a majority of them respond to each of
 // two clients with the same list, those clients never use different clusters. If fewer respond,
@@ -35,10 +35,17 @@ bool has_address(const std::vector<MemberInfo>& members, const std::string& addr
 }  // namespace
 
 // Fails with kWrongCluster if the connection must not be used.
-Status Directory::admit(const Endpoint& endpoint, const Connection& connection) {
+Status Directory::admit(Endpoint& endpoint, const Connection& connection) {
   const Connection::LoginInfo& login_info = connection.login_info();
-  if (login_info.header.cluster != cluster_ && should_switch_cluster(endpoint, login_info))
+  endpoint.cluster = login_info.header.cluster;
+  if (endpoint.cluster != cluster_ && should_switch_cluster(endpoint, login_info)) {
     forget_cluster();
+    for (auto& other : endpoints_) {
+      if (!other->foreign || other->cluster != endpoint.cluster) continue;
+      other->foreign = false;
+      other->belongs = true;
+    }
+  }
   if (cluster_.is_zero()) {
     cluster_ = login_info.header.cluster;
     first_login_at_ = environment_.clock();
@@ -51,10 +58,17 @@ Status Directory::admit(const Endpoint& endpoint, const Connection& connection) 
 }
 
 // True if the cluster of `login_info` should replace the one found first: no request has been sent
-// yet, and every connected server is a member of it that was restarted alone on an empty disk.
+// yet, and it has a majority of the endpoints, or every connected server is a member of it that was
+// restarted alone on an empty disk.
 bool Directory::should_switch_cluster(const Endpoint& endpoint,
                                       const Connection::LoginInfo& login_info) const {
   if (check_passed_) return false;
+  const auto votes = std::ranges::count_if(endpoints_, [&](const auto& each) {
+    return each->configured && each->split.empty() && each->cluster == endpoint.cluster &&
+           (each->foreign || each.get() == &endpoint);
+  });
+  const auto is_configured = [](const auto& each) { return each->configured; };
+  if (2 * votes > std::ranges::count_if(endpoints_, is_configured)) return true;
   const bool mutual = has_address(members_, endpoint.address);
   if (mutual && (knows_leader() || login_info.leader.is_zero())) return false;
   return std::all_of(endpoints_.begin(), endpoints_.end(), [&](const auto& other) {
@@ -109,7 +123,15 @@ bool Directory::cluster_check_passed() {
   const bool disputed = std::any_of(endpoints_.begin(), endpoints_.end(), [](const auto& endpoint) {
     return endpoint->configured && endpoint->foreign;
   });
-  if (disputed && !has_leader && !majority_in_cluster()) return false;
+  if (disputed && !majority_in_cluster()) {
+    const auto is_disputing = [this](const auto& endpoint) { return disputes(*endpoint); };
+    const bool undecided = std::ranges::any_of(endpoints_, is_disputing);
+    if (undecided && !awaits_votes()) {
+      update_refusal();
+      wake();
+    }
+    if (undecided || !has_leader) return false;
+  }
   const bool silent = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
     return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
            !(has_leader && has_address(members_, endpoint->address));
@@ -136,20 +158,32 @@ bool Directory::majority_in_cluster() const {
   return 2 * ours > given;
 }
 
+bool Directory::disputes(const Endpoint& endpoint) const {
+  return endpoint.foreign && endpoint.configured && !endpoint.belongs &&
+         !has_address(members_, endpoint.address);
+}
+
+bool Directory::awaits_votes() const {
+  return !check_passed_ && environment_.clock() < first_login_at_ + kWaitWithoutMajority &&
+         std::ranges::any_of(endpoints_, [](const auto& endpoint) {
+           return endpoint->configured && !endpoint->belongs && endpoint->failures == 0;
+         });
+}
+
 // Follows each lookup, until the name is known to belong to our cluster alone.
 void Directory::check_name(const std::string& name, const std::vector<std::string>& addresses) {
   Endpoint* const endpoint = find(name);
   if (closed_ || endpoint == nullptr || !endpoint->configured) return;
   if (endpoint->split.empty() && (endpoint->belongs || addresses.size() < 2)) return;
   endpoint->name_check = std::make_shared<NameCheck>(NameCheck{.pending = addresses.size()});
-  for (const std::string& address : addresses) tasks_.add(check_address(*endpoint, address));
+  for (const std::string& address : addresses) tasks_.add(check_address(name, address));
 }
 
-rpc::Task<void> Directory::check_address(Endpoint& endpoint, std::string address) {
-  const std::shared_ptr<NameCheck> check = endpoint.name_check;
+rpc::Task<void> Directory::check_address(std::string name, std::string address) {
+  const std::shared_ptr<NameCheck> check = find(name)->name_check;
   const kj::TimePoint until = environment_.timer.now() + to_kj(kConnectTimeout);
   try {
-    auto dialling = dialer_.dial_at(endpoint.address, address).promise();
+    auto dialling = dialer_.dial_at(name, address).promise();
     const auto connection = co_await environment_.timer.timeoutAt(until, kj::mv(dialling));
     // No password or token goes to an address that may be another cluster's.
     auto greeting = connection->greet(environment_, logins_.client_name()).promise();
@@ -161,6 +195,8 @@ rpc::Task<void> Directory::check_address(Endpoint& endpoint, std::string address
     // Silent.
   }
   --check->pending;
+  if (find(name) == nullptr) co_return;  // it has left the login file
+  Endpoint& endpoint = *find(name);
   const bool was_split = !endpoint.split.empty();
   if (check->clusters.size() > 1) {
     endpoint.split = fmt::format(
@@ -234,16 +270,13 @@ void Directory::update_refusal() {
   } else {
     check_rejection();
   }
-  // A running client continues while a majority of the endpoints are in its cluster, because then
-  // no client with the same endpoints can be using another cluster.
-  if (check_passed_ && majority_in_cluster()) return;
+  // With a majority of the endpoints in this cluster, no client with the same ones can use another.
+  if (majority_in_cluster()) return;
   for (const auto& endpoint : endpoints_) {
     if (!endpoint->split.empty())
       refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->split);
-    // A member that restarted alone on an empty disk is an isolated fault: carry on without it.
-    const bool lost_member = endpoint->belongs || has_address(members_, endpoint->address);
-    if (!endpoint->foreign || !endpoint->configured || lost_member) continue;
-    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->connect_error);
+    if (disputes(*endpoint) && !awaits_votes())
+      refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->connect_error);
   }
 }
 

@@ -58,11 +58,8 @@ void Directory::update_members(const ClusterView& view) {
     return std::any_of(view.members.begin(), view.members.end(),
                        [&](const MemberInfo& member) { return member.client_address == address; });
   };
-  // Keep configured endpoints, which may be aliases for one or all members, and endpoints that are
-  // connected or connecting.
   std::erase_if(endpoints_, [&](const auto& endpoint) {
-    return !endpoint->configured && endpoint->connection == nullptr && !endpoint->connecting &&
-           leader_ != endpoint.get() && !view.members.empty() && !is_listed(endpoint->address);
+    return may_forget(*endpoint) && !view.members.empty() && !is_listed(endpoint->address);
   });
   if (stay_) return;
   for (const MemberInfo& member : view.members) {
@@ -75,6 +72,11 @@ void Directory::update_members(const ClusterView& view) {
     endpoints_.back()->member = member.id;
     dialer_.prefetch(address);
   }
+}
+
+bool Directory::may_forget(const Endpoint& endpoint) const {
+  return !endpoint.configured && !endpoint.in_login_file && endpoint.connection == nullptr &&
+         !endpoint.connecting && leader_ != &endpoint;
 }
 
 bool Directory::is_last_resort(const Endpoint& endpoint) const {

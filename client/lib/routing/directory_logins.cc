@@ -99,6 +99,7 @@ void Directory::check_rejection() {
 }
 
 const std::optional<Error>& Directory::refusal() {
+  if (rejected_until_.has_value()) take_new_certificate();
   if (!rejected_until_.has_value() || environment_.clock() < *rejected_until_) return refusal_;
   // The user may exist by now, or a certificate may have been replaced.
   for (auto& endpoint : endpoints_) {

@@ -4,16 +4,27 @@
 #include <string.h>
 
 #include <algorithm>
+#include <cctype>
 #include <cerrno>
 #include <filesystem>
 #include <fstream>
 #include <system_error>
 
 #include "raft/base/ascii.h"
+#include "schema/rpc/secret_text.h"
 #include "schema/rpc/tls/tls.h"
 
 namespace coord::internal {
 namespace {
+
+constexpr std::uintmax_t kFileBytesMax = 2 << 20;  // TlsContext refuses larger ones
+
+bool is_base64(std::string_view text) {
+  constexpr std::size_t kBytesMin = 64;
+  return trim(text).size() >= kBytesMin && std::ranges::all_of(text, [](unsigned char c) {
+           return std::isalnum(c) || std::isspace(c) || c == '+' || c == '/' || c == '=';
+         });
+}
 
 // PEM's base64 cannot look like this line, so the blocks need not be skipped.
 std::string endpoints_line(std::string_view text) {
@@ -36,11 +47,8 @@ std::string endpoints_line(std::string_view text) {
 }  // namespace
 
 Result<std::string> read_login_file(const std::string& path) {
-  // As from a secret of a CI system. The other errors would print the key.
-  if (path.find("-----BEGIN") != path.npos) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "a login file is given by its path, and not by its content");
-  }
+  const Status is_path = rpc::check_is_path("the login (COORDCTL_LOGIN)", path);
+  if (!is_path.ok()) return is_path.error();
   const auto unusable = [&path](const std::string& why) {
     return make_error(ErrorCode::kInvalidArgument, "cannot use the login file {:?}: {}", path, why);
   };
@@ -53,12 +61,13 @@ Result<std::string> read_login_file(const std::string& path) {
   file.rdbuf()->pubsetbuf(nullptr, 0);  // a buffer would keep a copy of the key
   file.open(path);
   if (!file) return unusable(std::generic_category().message(errno));
-  const auto loaded = rpc::TlsContext::load({.certificate = path, .key = path});
-  if (!loaded.ok()) return unusable(loaded.error().message);
   const std::uintmax_t size = std::filesystem::file_size(path, error);
-  std::string text(error ? 0 : size, '\n');
+  std::string text(error || size > kFileBytesMax ? 0 : size, '\n');
   KJ_DEFER(explicit_bzero(text.data(), text.size()));
   file.read(text.data(), std::ssize(text));
+  if (is_base64(text)) return unusable("it is in base64, so decode it with base64 -d");
+  const auto loaded = rpc::TlsContext::load({.certificate = path, .key = path});
+  if (!loaded.ok()) return unusable(loaded.error().message);
   return endpoints_line(text);
 }
 

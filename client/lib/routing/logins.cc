@@ -13,6 +13,7 @@
 #include "client/lib/routing/convert.h"
 #include "schema/identity.h"
 #include "schema/rpc/line_reader.h"
+#include "schema/rpc/secret_text.h"
 
 namespace coord::internal {
 namespace {
@@ -40,6 +41,8 @@ bool requires_tls(const Status& status) {
 
 // Refuses a pipe or a terminal, which would block the I/O thread.
 Result<Secret> read_secret_file(const std::string& path) {
+  const Status is_path = rpc::check_is_path("the password file (COORDCTL_PASSWORD_FILE)", path);
+  if (!is_path.ok()) return is_path.error();
   struct stat status {};
   if (::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
     return make_error(ErrorCode::kInvalidArgument, "{} is not a regular file", path);
@@ -54,6 +57,21 @@ Result<Secret> read_secret_file(const std::string& path) {
 }
 
 }  // namespace
+
+Status check_for_misplaced_secrets(const TlsOptions& tls, std::string_view user) {
+  constexpr std::size_t kUserBytesMax = 128, kTokenBytes = 70;
+  if (user.size() > kUserBytesMax || user.contains("-----") ||
+      (user.starts_with("coord_") && user.size() >= kTokenBytes)) {
+    return make_error(ErrorCode::kInvalidArgument, "the user's name looks like a key or a token");
+  }
+  for (const auto& [setting, file] :
+       {std::pair("the CA (COORDCTL_TLS_CA)", &tls.ca_file),
+        std::pair("the certificate (COORDCTL_TLS_CERT)", &tls.cert_file),
+        std::pair("the key (COORDCTL_TLS_KEY)", &tls.key_file)}) {
+    if (Status status = rpc::check_is_path(setting, *file); !status.ok()) return status;
+  }
+  return {};
+}
 
 Logins::Logins(Environment& environment, ClientOptions& options)
     : environment_(environment),
@@ -72,7 +90,9 @@ Logins::Logins(Environment& environment, ClientOptions& options)
   if (password_.reveal() != options.password.reveal()) next_password_ = options.password;
   options.password = {};
   options.token = {};
-  if (!user_.empty() && password_.empty() && !password_file_.empty()) {
+  if (const Status placed = check_for_misplaced_secrets(options.tls, user_); !placed.ok()) {
+    options_error_ = placed.error();
+  } else if (!user_.empty() && password_.empty() && !password_file_.empty()) {
     Result<Secret> read = read_secret_file(password_file_);
     if (read.ok()) password_ = *read;
     if (!read.ok() && token_.empty() && !has_certificate_) options_error_ = read.error();
@@ -80,7 +100,7 @@ Logins::Logins(Environment& environment, ClientOptions& options)
     options_error_ = make_error(ErrorCode::kInvalidArgument, "a password is given, but no user");
   } else if (!user_.empty() && password_.empty() && token_.empty() && !has_certificate_) {
     options_error_ = make_error(ErrorCode::kInvalidArgument,
-                                "the user {:?} needs a password, a token or a certificate", user_);
+                                "the user needs a password, a token or a certificate");
   }
 }
 
@@ -239,8 +259,9 @@ Instant Logins::retry_at() const {
 }
 
 Error Logins::other_user(const std::string& actual) const {
-  return make_error(ErrorCode::kUnauthenticated, "the {} belongs to the user {:?}, not to {:?}",
-                    token_.empty() ? "certificate" : "token", actual, user_);
+  return make_error(ErrorCode::kUnauthenticated,
+                    "the {} belongs to the user {:?}, not to the given one",
+                    token_.empty() ? "certificate" : "token", actual);
 }
 
 bool Logins::may_help(const Connection& connection) const {
@@ -351,9 +372,8 @@ rpc::Task<Status> Logins::share_token(Calls& calls, Instant deadline, LoginResul
   if (!renewed.ok()) co_return renewed;
   if (token_.empty() || ttl.count() == 0) {
     co_return make_error(ErrorCode::kUnauthenticated,
-                         "there is no user {:?}; while access control is off, the client is served "
-                         "as anonymous",
-                         user_);
+                         "there is no such user; while access control is off, the client is served "
+                         "as anonymous");
   }
   token_is_shared_ = true;
   result = {.user = user_, .token = token_, .ttl = ttl};

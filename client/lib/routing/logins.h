@@ -29,12 +29,15 @@ namespace coord::internal {
 
 class Calls;
 
+// Refuses a key or a token in an option that messages would show.
+Status check_for_misplaced_secrets(const TlsOptions& tls, std::string_view user);
+
 class Logins final {
  public:
   // Takes the password and the token out of `options`.
   Logins(Environment& environment, ClientOptions& options);
 
-  // Set if the credentials are incomplete.
+  // Set if the credentials are incomplete, or in the wrong options.
   const std::optional<Error>& options_error() const { return options_error_; }
   const std::string& client_name() const { return client_name_; }
 
@@ -42,6 +45,7 @@ class Logins final {
   rpc::Task<Status> log_in(Connection& connection);
   // Whether another login may help after a call was refused with kUnauthenticated.
   bool may_help(const Connection& connection) const;
+  bool by_certificate() const { return has_certificate_ && token_.empty() && password_.empty(); }
   bool needs_password() const { return token_.empty() && !password_.empty(); }
   bool password_refused() const { return password_refusal_.has_value(); }
   // After a refusal, the earliest time for another attempt. The delay grows, so that a client with

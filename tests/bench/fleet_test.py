@@ -26,6 +26,9 @@ class Fleet(unittest.TestCase):
     def test_clients_that_stay_outlast_a_frozen_learner(self):
         self.outlast(FLEETS[:3], "freeze-learner", "--learners=2")
 
+    def test_revocation_of_the_old_file_costs_no_lock(self):
+        self.outlast([*FLEETS, "node@100"], "revoke")
+
     def test_slow_renewals_at_most_double_their_number(self):
         self.outlast([*FLEETS[:3], "node@100"], "slow")
 

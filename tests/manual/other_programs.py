@@ -92,6 +92,15 @@ class Console(unittest.TestCase):
             browser.find("main", "10.0.0.3:4701")
             browser.go("#/keys?key=billing/mode")
             browser.find("main", "blue")
+            holder = self.enterContext(subprocess.Popen(["coordctl", "--login", "billing.pem", "lock", "billing/l"]))
+            self.addCleanup(holder.terminate)
+            shell("coordctl user grant alice admin && coordctl user revoke-logins billing --keep billing.pem")
+            digest = shell("openssl x509 -in billing.pem -outform DER | sha256sum")
+            browser.driver.refresh()
+            browser.click("Access", "#nav a")
+            browser.click("billing", "td a")
+            self.assertIn("kept", browser.find("tr", digest[:32]).text)
+            browser.find("main", "are revoked")
 
     def test_CertificateForApple_LastsAtMost825Days(self):
         dates = shell("openssl x509 -in n1.pem -noout -dates").splitlines()

@@ -66,6 +66,7 @@ nav:
       - Disks: service/docs/disks.md
       - Slow or unstable: service/docs/slow.md
       - A lost lock: service/docs/lost-lock.md
+      - A leaked credential: service/docs/leaked-credential.md
   - etcd and ZooKeeper:
       - etcd's clients: service/docs/etcd.md
       - Moving from etcd: service/docs/etcd-move.md

@@ -513,17 +513,17 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   std::string_view how;
   auto identifying = identify_client(connection, credentials, identity, how);
   Status status = co_await std::move(identifying);
-  const bool lacks_login = status.ok()
-                               ? identity.user.empty()
-                               : status.error().cause == ErrorCause::kCertificateOfNoUser ||
-                                     status.error().cause == ErrorCause::kCertificateRevoked;
+  const bool lacks_login = status.ok() ? identity.user.empty()
+                                       : status.error().cause == ErrorCause::kCertificateOfNoUser;
+  // It gets no default user, because ZooKeeper's ACLs would still grant rights to its subject.
+  const bool is_revoked = !status.ok() && status.error().cause == ErrorCause::kCertificateRevoked;
   if (lacks_login && !connection.peer.default_user.empty()) {
     auto defaulting = by_default(api, connection.peer.default_user, status, identity);
     status = co_await std::move(defaulting);
   }
   const auto certificate =
       how == kByCertificate && !identity.by_default ? connection.peer.certificate : nullptr;
-  if (certificate != nullptr && lacks_login && connection.is_stranger({}))
+  if (certificate != nullptr && (lacks_login || is_revoked) && connection.is_stranger({}))
     api.certificate_logins->refuse(*connection.caller->link);
   // Only now is it known whose share the connection is. A refused one must not cost a token.
   ClientQuotas::Slot slot;

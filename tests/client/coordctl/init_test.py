@@ -1,13 +1,14 @@
 """`coordctl init`, and `cert issue` on its files. No member runs: login_file_test.py has those cases."""
 
 import json
+import os
 import random
 import re
 import ssl
 import time
 import unittest
 
-from harness import SEED
+from harness import BIN, SEED, skip
 from operator_folder import OperatorFolder
 
 BLOCK = re.compile(r"-----BEGIN.*?-----END[^\n]*\n", re.DOTALL)
@@ -48,6 +49,20 @@ class Init(OperatorFolder):
             self.assertEqual(found, addresses.split())
             self.assertEqual(settings["http-hosts"], f"{name},lb.example.org")
         self.assertEqual(self.hosts("d.pem"), ["d", "db.example.org", "lb.example.org", "10.0.0.9"])
+
+    def test_member_listens_everywhere_for_a_public_address_which_a_cloud_may_translate(self):
+        private = ["10.255.0.1", "100.127.0.1", "127.0.0.2", "169.254.0.1", "172.31.0.1", "192.168.0.1"]
+        hosts = [*private, "11.0.0.1", "100.128.0.1", "172.32.0.1", "192.0.2.1"]  # nothing is contacted
+        self.out("coordctl init " + ",".join(f"n{number}={host}" for number, host in enumerate(hosts)))
+        for number, host in enumerate(hosts):
+            settings, bound = self.settings(f"n{number}"), host if host in private else "*"
+            found = [settings[f"{use}-{port}"] for use in ("listen", "advertise") for port in ("client", "peer")]
+            self.assertEqual(found, [f"{bound}:4701", f"{bound}:4702", f"{host}:4701", f"{host}:4702"])
+
+    def test_certificates_cover_the_endpoints_but_no_other_member(self):
+        self.out("coordctl init n1=a,n2=10.0.0.2 --host other --endpoints lb.example.org,[fd00::9]:1,A,n2,10.0.0.2")
+        self.assertEqual(self.hosts("n1.pem"), ["n1", "a", "other", "lb.example.org", "FD00:0:0:0:0:0:0:9"])
+        self.assertNotIn("A", self.hosts("n2.pem"))
 
     def test_bad_lists_write_nothing(self):
         many = ",".join(f"n{n}=10.0.0.{n}" for n in range(1, 33))
@@ -118,14 +133,14 @@ class Init(OperatorFolder):
     def test_content_in_place_of_the_path_is_not_printed(self):
         self.out("coordctl init n1=a")
         refusal = self.shell('COORDCTL_LOGIN="$(cat root.pem)" coordctl whoami').stderr
-        self.assertIn("by its path", refusal)
+        self.assertIn("not its content", refusal)
         self.assertNotIn(self.text("root.pem").splitlines()[2], refusal)
 
-    def test_renewal_gives_ten_years_and_keeps_keys_hosts_and_endpoints(self):
+    def test_renewal_gives_ten_years_and_keeps_a_members_key_and_the_addresses(self):
         self.out("coordctl init n1=a --host lb; coordctl cert issue . --user pair")
         self.assertEqual([self.days_left(name) for name in ("n1.pem", "root.pem")], [3650, 3650])
         self.out("coordctl cert issue . --renew --member n1 --user root --valid-for 1d")
-        before = {name: self.text(name).split("-----BEGIN CERTIFICATE")[0] for name in ("n1.pem", "root.pem")}
+        before = {"n1.pem": BLOCK.findall(self.text("n1.pem"))[0], "root.pem": "endpoints = a:4701\n"}
         self.assertEqual(self.days_left("root.pem"), 1)
         self.out("COORDCTL_ENDPOINTS=other:1 coordctl cert issue . --renew --member n1 --user root,pair,moved")
         for name, start in before.items():
@@ -137,6 +152,41 @@ class Init(OperatorFolder):
         self.out("coordctl cert issue . --renew --user root --endpoints b:1 --valid-for 20000d")
         self.assertEqual(self.text("root.pem").splitlines()[0], "endpoints = b:1")
         self.assertEqual(self.days_left("root.pem"), 10950)
+
+    def test_renewal_gives_a_login_file_a_new_key_and_says_how_to_end_the_old_file(self):
+        self.out("coordctl init n1=a; cp root.pem old.pem")
+        notes = self.out("coordctl cert issue . --renew --member n1 --user root 2>&1 >/dev/null")
+        self.assertNotEqual(*(self.out(f"openssl pkey -pubout -in {name}") for name in ("old.pem", "root.pem")))
+        self.assertEqual(re.findall("revoke-logins.*", notes), ["revoke-logins root --keep ./root.pem"])
+
+    def test_renewal_of_a_member_needs_its_file_or_its_hosts(self):
+        self.out("coordctl init n1=a,db=db --host lb; rm db.pem")
+        self.refused("coordctl cert issue . --renew --user root --member n1,db", "db.pem is missing")
+        self.refused("coordctl cert issue . --renew --member n1 --login other.pem", "other.pem is missing")
+        self.out("coordctl cert issue . --renew --member db=db,lb")
+        self.assertEqual(self.hosts("db.pem"), ["db", "lb"])
+        self.out("rm root.pem")
+        self.refused("coordctl cert issue . --renew --member n2", "n2.crt is missing")
+
+    def test_renewal_keeps_the_modes(self):
+        self.out("coordctl init n1=a; coordctl cert issue . --user pair; mv root.pem real; ln -s real root.pem")
+        modes = {"n1.pem": 0o400, "root.pem": 0o640, "pair.key": 0o440, "pair.crt": 0o600}
+        for name, mode in modes.items():
+            (self.folder / name).chmod(mode)
+        self.out("coordctl cert issue . --renew --new-key --member n1 --user root,pair")
+        self.assertEqual({name: (self.folder / name).stat().st_mode & 0o777 for name in modes}, modes)
+
+    def test_renewal_keeps_owner_and_group_where_it_may_and_opens_the_file_to_no_other_group(self):
+        if os.geteuid() != 0:
+            skip("needs root")
+        self.out(f"cp {BIN}/coordctl .; ./coordctl init n1=a; chown -R 1001:1001 .; chmod 755 ..")
+        caller = "setpriv --reuid=1001 --regid=1001 --groups=1002"
+        for runner, before, after in (("", "1003:1004", "1003:1004 640"), (caller, "1001:1002", "1001:1002 640"),
+                                      (caller, "1003:1002", "1001:1002 640"), (caller, "1001:1004", "1001:1001 600")):
+            self.out(f"chown {before} root.pem; chmod 640 root.pem")
+            notes = self.out(f"{runner} ./coordctl cert issue . --renew --user root 2>&1")
+            self.assertEqual(self.out("stat -c '%u:%g %a' root.pem"), after)
+            self.assertEqual(f"belonged to {before}" in notes, not after.startswith(before), notes)
 
     def test_issue_refuses_the_file_of_another_user_or_cluster(self):
         self.out("coordctl init n1=a; mkdir other; cd other; coordctl init n1=b")

@@ -86,11 +86,11 @@ class Chart(unittest.TestCase):
 
     def test_credentials_are_generated_once_and_kept(self):
         installed = render({})
-        self.assertEqual(installed["Secret"]["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
+        self.assertNotIn("Secret", render({}, flags=["--no-hooks"]))
         for later in upgrade(installed, {"members": 5}), render({}, [installed["Secret"]]):
-            self.assertEqual(later["Secret"], installed["Secret"])
+            self.assertNotIn("Secret", later)
         self.assertNotEqual(render({})["Secret"]["data"]["ca.key"], installed["Secret"]["data"]["ca.key"])
-        self.assertRaisesRegex(Refused, "helm rollback", upgrade, {"all": [installed["ConfigMap"]]}, {})
+        self.assertRaisesRegex(Refused, "create it again", upgrade, {"all": [installed["ConfigMap"]]}, {})
 
     def test_kept_credentials_for_other_names_are_refused(self):
         installed, message = render({}), "certificates for root at prod-coord.apps.svc.cluster.local"
@@ -293,6 +293,8 @@ class Compose(unittest.TestCase):
             self.assertEqual((service["command"], service["volumes"][0]["source"]),
                              (["--config", f"/etc/coord/{name}.conf"], name))
             self.assertEqual(service["ports"][0]["host_ip"], "127.0.0.1")
+            self.assertEqual({each["target"]: each["source"] for each in service["volumes"][1:]},
+                             {"/etc/coord": "files", "/etc/coord/ca.key": "/dev/null"})
         self.assertEqual(len({service["ports"][0]["published"] for service in services.values()}), 3)
 
 

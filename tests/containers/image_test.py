@@ -4,6 +4,7 @@ import hashlib
 import json
 import re
 import platform
+import shutil
 import subprocess
 import tarfile
 import tempfile
@@ -78,6 +79,16 @@ class Image(unittest.TestCase):
         self.assertEqual(self.config["config"], {
             "User": lines["USER"], "Entrypoint": json.loads(lines["ENTRYPOINT"]), "Env": lines["ENV"].split(),
             "ExposedPorts": {f"{port}/tcp": {} for port in lines["EXPOSE"].split()}})
+
+    def test_neither_git_nor_a_build_takes_the_secrets_that_the_manual_puts_into_a_clone(self):
+        secrets = ["ca.key", "root.pem", "billing.pem", "root.password", "pki/ca.key", "coord-credentials/root.pem"]
+        with tempfile.TemporaryDirectory() as clone:
+            shutil.copy(ROOT / ".gitignore", clone)
+            subprocess.run(["git", "init", "--quiet"], cwd=clone, check=True)
+            ignored = subprocess.check_output(["git", "check-ignore", *secrets], cwd=clone, text=True)
+        self.assertEqual(ignored.split(), secrets)
+        self.assertLessEqual({f"**/*{Path(name).suffix}" for name in secrets},
+                             set((ROOT / ".dockerignore").read_text().splitlines()))
 
     def test_every_file_names_this_version(self):
         for name in ("service/docs/containers.md", "service/packaging/image/Containerfile",

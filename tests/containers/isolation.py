@@ -33,10 +33,14 @@ def sh(script: str, stdin: str = "") -> str:
     return done.stdout.strip()
 
 
+def blocks(section: str, clone: Path = WORK) -> list[str]:
+    """The blocks of commands in a section of the page on containers."""
+    text = (clone / "service/docs/containers.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
+    return re.findall(r"^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+
+
 def documented(section: str) -> str:
-    """The commands of a section of the page on containers."""
-    text = (WORK / "service/docs/containers.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
-    return "".join(re.findall(r"^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
+    return "".join(blocks(section))
 
 
 def unshare(flags: int) -> None:

@@ -21,6 +21,10 @@ x-member: &member
     test: [CMD, coordctl, health]
     interval: 5s
 
+# Members get the files of init, with an empty file in place of the CA's key.
+x-files: &files files:/etc/coord:ro
+x-no-ca-key: &no-ca-key /dev/null:/etc/coord/ca.key:ro
+
 services:
   # Writes the settings and certificates once. A new volume belongs to the image's user only at this path.
   init:
@@ -34,16 +38,16 @@ services:
     <<: *member
     command: [--config, /etc/coord/n1.conf]
     ports: ["127.0.0.1:4701:4701"]
-    volumes: ["n1:/var/lib/coord", "files:/etc/coord:ro"]
+    volumes: ["n1:/var/lib/coord", *files, *no-ca-key]
   n2:
     <<: *member
     command: [--config, /etc/coord/n2.conf]
     ports: ["127.0.0.1:4711:4701"]
-    volumes: ["n2:/var/lib/coord", "files:/etc/coord:ro"]
+    volumes: ["n2:/var/lib/coord", *files, *no-ca-key]
   n3:
     <<: *member
     command: [--config, /etc/coord/n3.conf]
     ports: ["127.0.0.1:4721:4701"]
-    volumes: ["n3:/var/lib/coord", "files:/etc/coord:ro"]
+    volumes: ["n3:/var/lib/coord", *files, *no-ca-key]
 
 volumes: {files: {}, n1: {}, n2: {}, n3: {}}

@@ -25,18 +25,22 @@
 {{- $name := include "coord.generated" . -}}
 {{- if $name -}}
 {{- $kept := lookup "v1" "Secret" .Release.Namespace $name -}}
-{{- $data := $kept.data -}}
 {{- $for := printf "%s at %s" .Values.auth.admin (include "coord.host" .) -}}
 {{- $issued := dig "metadata" "annotations" "coord/issued-for" $for $kept -}}
 {{- if ne $issued $for -}}
   {{- fail (printf "the Secret %s has certificates for %s: keep that auth.admin and clusterDomain. For new credentials, uninstall the release, and delete the Secret" $name $issued) -}}
-{{- else if not $data -}}
+{{- else if $kept.data -}}
+  {{- /* The manifest of 0.9's chart has the Secret, and Helm deletes what leaves the manifest. */ -}}
+  {{- if and .Release.IsUpgrade (dig "metadata" "annotations" "helm.sh/resource-policy" "" $kept | ne "keep") -}}
+    {{- fail (printf "this upgrade could delete the Secret %s. First run: kubectl -n %s annotate secret %s helm.sh/resource-policy=keep" $name .Release.Namespace $name) -}}
+  {{- end -}}
+{{- else -}}
   {{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") -}}
     {{- fail (print "set tls.secret and auth.secret: without an API server the chart cannot keep a generated CA, and each rendering would replace it. " $open) -}}
   {{- else if and .Release.IsUpgrade .Values.auth.secret -}}
     {{- fail "this release has no certificates: name them in tls.secret, or keep plain text with --set settings.tls-mode=off,settings.peer-tls-mode=off" -}}
   {{- else if .Release.IsUpgrade -}}
-    {{- fail (printf "this release has no Secret %s, and new credentials would lock its clients out. If it has Secrets of your own, repeat tls.secret and auth.secret. If that Secret was deleted, `helm rollback` to the present revision restores it. %s" $name $open) -}}
+    {{- fail (printf "this release has no Secret %s, and new credentials would lock its clients out. If it has Secrets of your own, repeat tls.secret and auth.secret. If that Secret was deleted, create it again from your copy of its files: see containers.md. %s" $name $open) -}}
   {{- end -}}
   {{- $days := 3650 -}}
   {{- $ca := genCAWithKey (printf "Coord CA %s" (randAlphaNum 8)) (mul 3 $days | int) (genPrivateKey "ecdsa") -}}
@@ -44,16 +48,16 @@
   {{- $member := genSignedCertWithKey (print (include "coord.name" .) "-members") (list "127.0.0.1") $hosts $days $ca (genPrivateKey "ecdsa") -}}
   {{- $admin := genSignedCertWithKey .Values.auth.admin nil nil $days $ca (genPrivateKey "ecdsa") -}}
   {{- $login := printf "endpoints = %s:4701\n%s%s%s" (include "coord.host" .) (include "coord.pkcs8" $admin.Key) $admin.Cert $ca.Cert -}}
-  {{- $data = dict "ca.crt" (b64enc $ca.Cert) "ca.key" (include "coord.pkcs8" $ca.Key | b64enc) "root.pem" (b64enc $login)
-        "tls.crt" (b64enc $member.Cert) "tls.key" (include "coord.pkcs8" $member.Key | b64enc) -}}
-{{- end }}
+  {{- $data := dict "ca.crt" (b64enc $ca.Cert) "ca.key" (include "coord.pkcs8" $ca.Key | b64enc) "root.pem" (b64enc $login)
+        "tls.crt" (b64enc $member.Cert) "tls.key" (include "coord.pkcs8" $member.Key | b64enc) }}
 apiVersion: v1
 kind: Secret
 metadata:
   {{- include "coord.metadata" (list . "-credentials") | nindent 2 }}
-  {{- /* Like the volumes, it outlasts `helm uninstall`. */}}
-  annotations: {helm.sh/resource-policy: keep, coord/issued-for: {{ quote $for }}}
+  {{- /* A hook is in no manifest, so no rollback or uninstall touches it. It replaces what exists, so it is rendered only once. */}}
+  annotations: {helm.sh/hook: pre-install, helm.sh/resource-policy: keep, coord/issued-for: {{ quote $for }}}
 data: {{ toJson $data }}
+{{- end }}
 {{- else if not (include "coord.insecure" .) -}}
   {{- $settings := include "coord.settings" . | fromJson -}}
   {{- if not (or (get $settings "first-admin") (get $settings "tls-client-certs" | lower | eq "required")) -}}

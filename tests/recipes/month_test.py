@@ -217,7 +217,8 @@ class Month(Recipe, unittest.TestCase):
             prevent("billed early", early, f"{early} at {now}")
             billed = len(charged) == 3
         prevent("not billed", not billed, day)
-        runs = json.loads(world.cluster.coordctl("-o", "json", "job", "show", "billing", "--count=99").stdout)["runs"]
+        shown = world.cluster.coordctl("-o", "json", "job", "show", "billing/invoices", "--count=99")
+        runs = json.loads(shown.stdout)["runs"]
         assert [run["outcome"] for run in runs] == ["done"] * (DAYS.index(day) + 1), runs
 
     def plan(self):

@@ -36,7 +36,8 @@ assert [block.text.split()[1] for block in BLOCKS] == [
     "gunicorn.conf.py", "asgi.py", "Billing.java", "charges.sql", "bill.sh", "start.sh", "v42.sql", "timer.py",
     "schedule.mjs", "Nightly.java", "Jobs.java"], "each block needs a test"
 FILES["Latch.java"] = (ROOT / "tests/recipes/replicas/Latch.java").read_text()
-FILES["repeat.sh"] = 'coordctl job run billing --id "$1" --wait 1h --max-time 1h -- sh bill.sh\n'  # makes up for a day
+# Makes up for a day.
+FILES["repeat.sh"] = 'coordctl job run billing/invoices --id "$1" --wait 1h --max-time 1h -- sh bill.sh\n'
 # What the page leaves to the reader. No constraint here may hide a repetition.
 TABLES = """CREATE TABLE invoices (number int, host text DEFAULT current_setting('application_name'));
             CREATE TABLE customers AS SELECT generate_series(1, 3) AS id;
@@ -485,7 +486,7 @@ class WebServer(Leader):
 
     def sessions(self, world):
         """Those of the leader and of the other candidates."""
-        shown = world.member.served("GET", "/v1/elections/billing").json()
+        shown = world.member.served("GET", "/v1/elections/billing/scheduler").json()
         return {each["session"] for each in shown.get("holders", []) + shown.get("waiters", [])}
 
     def start_server(self, world, flags=""):
@@ -497,7 +498,7 @@ class WebServer(Leader):
 
     def lose_the_leading_worker(self, world, number):
         host = world.start_holder(self.command(world), [b"COMMIT"])
-        [leader] = world.member.served("GET", "/v1/elections/billing").json()["holders"]
+        [leader] = world.member.served("GET", "/v1/elections/billing/scheduler").json()["holders"]
         assert os.getsid(leader["pid"]) == host.process.pid != leader["pid"]
         os.kill(leader["pid"], number)
         world.await_invoice(host)
@@ -573,13 +574,14 @@ class Java(Leader, unittest.TestCase):
             host.process.terminate()
             host.exit_code()
             prevent("the leadership outlives the program",
-                    world.member.served("GET", "/v1/elections/billing").status != 404)
+                    world.member.served("GET", "/v1/elections/billing/scheduler").status != 404)
 
     def hand_over_to_python(self, world):
         java = world.start(self.command(world))
         world.await_invoice(java)
         python = world.start("exec python3 billing.py")
-        until("Python campaigns", lambda: world.member.served("GET", "/v1/elections/billing").json().get("waiters"))
+        until("Python campaigns",
+              lambda: world.member.served("GET", "/v1/elections/billing/scheduler").json().get("waiters"))
         java.process.terminate()
         world.await_invoice(python)
         world.check_invoices()

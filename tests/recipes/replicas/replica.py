@@ -40,4 +40,4 @@ def work(run):
 
 timer.time = calendar = Calendar()
 calendar.advance()
-timer.every(86400, Client(), "billing", work)
+timer.every(86400, Client(), "billing/invoices", work)

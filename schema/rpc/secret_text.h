@@ -40,15 +40,14 @@ inline std::string hide_secrets(std::string_view message) {
                            (gap == " " && (run.size() > kWordMax || run.ends_with('=')));
     if (hiding && is_joined && !run.empty()) continue;
     shown += gap;
-    // Unlike a name or a path, base64 has about as many letters of each case.
-    const auto abound = [run](char first, char last) {
-      const auto is_one = [&](char c) { return c >= first && c <= last; };
-      return 5 * std::ranges::count_if(run, is_one) >= std::ssize(run);
+    // Base64 has both cases, and more capitals than a name or a path.
+    const auto count = [run](char first, char last) {
+      return std::ranges::count_if(run, [&](char c) { return c >= first && c <= last; });
     };
-    hiding = (run.size() >= kSecretMin &&
-              (shown.ends_with("coord_") || (abound('A', 'Z') && abound('a', 'z')))) ||
+    const bool is_mixed = 5 * count('A', 'Z') >= std::ssize(run) && count('a', 'z') > 0;
+    hiding = (run.size() >= kSecretMin && (is_mixed || shown.ends_with("coord_"))) ||
              (run.size() > kFingerprintSize && !run.contains('/')) ||
-             (run.size() > kWordMax && run.starts_with("eyJ"));
+             (run.size() > kWordMax && (run.starts_with("eyJ") || gap.starts_with("-----")));
     shown += hiding ? "[hidden]" : run;
   }
   return shown;

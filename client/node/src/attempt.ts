@@ -28,11 +28,14 @@ export class Attempt<T> {
   readonly #isBare: boolean;
   /** Until it goes back to the pool. */
   #connection?: Connection;
+  /** Only the client's certificate can log the request in. */
+  readonly #isByCertificate: boolean;
   #probe?: Attempt<string>;
 
   constructor(private readonly transport: Transport, readonly address: Address, private readonly request: Request,
     token: string, wait?: number) {
     this.#isBare = !!request.bare && !transport.needsJson;
+    this.#isByCertificate = !!transport.settings.tls?.cert && !token && !isAnonymous(request);
     this.result = this.#run(token, wait);
   }
 
@@ -51,6 +54,7 @@ export class Attempt<T> {
   async #run(token: string, wait?: number): Promise<Response<T>> {
     const { transport, address, request } = this, pool = transport.poolOf(address);
     if (!transport.settings.tls && (token || request.path === "login")) await this.#requireMember();
+    if (this.#isByCertificate) transport.refusals.check(address);
     const lines = this.#linesOf(token, wait), sent = request.lane ? now() : 0;
     const forRenewal = request.lane === "renewal";
     const connection = this.#connection = request.ip ? pool.dial(request.ip) : pool.take(forRenewal);
@@ -62,11 +66,13 @@ export class Attempt<T> {
       const head = await connection.request(lines, request.body ?? "");
       const cluster = head.headers.get("coord-cluster");
       if (cluster) transport.clusterAt.set(address, cluster);
-      const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
-      isStreaming = !!request.stream && head.status < 300 && this.#isOwn(head);
+      const { status } = head, revision = numberIn(head, "coord-revision"), members = numberIn(head, "coord-members");
+      const isOwn = this.#isOwn(head);
+      if (isOwn && status < 500 && status !== 401 && !isAnonymous(request)) this.#noteService(members);
+      isStreaming = !!request.stream && status < 300 && isOwn;
       const body = isStreaming ? { parts: connection.body(head), close: () => connection.close() } as Stream
         : await this.#readBody(connection, head, revision);
-      return { body: body as T, revision, address, sent };
+      return { body: body as T, status, revision, members, address, sent };
     } catch (error) {
       throw error instanceof CoordError ? error : this.#networkError(connection, error as Error);
     } finally {
@@ -76,6 +82,13 @@ export class Attempt<T> {
         else pool.put(connection, forRenewal);
       }
     }
+  }
+
+  #noteService(members: bigint): void {
+    const { transport, address } = this;
+    transport.refusals.accepted(address);
+    transport.directory.served(address);
+    transport.announce(members);
   }
 
   /** Without TLS, credentials wait for a member's response at this address. The client may only lack its CA. */
@@ -130,7 +143,7 @@ export class Attempt<T> {
     if (isOwn && this.request.probe) return id;
     if (isOwn && head.status < 300 && json) return json;
     // A balancer may have tied the connection to this member, so that every retry would reach it again.
-    if (head.status === 503 && this.transport.addresses.length <= BALANCERS_MAX) connection.close();
+    if (head.status === 503 && this.transport.directory.isAmongFew(this.address, BALANCERS_MAX)) connection.close();
     const refusal = head.headers.get("coord-refusal");
     if (refusal === "tls") {
       throw new CoordError("tls", `${this.address.text} accepts only TLS: give a login file in login or ` +
@@ -140,7 +153,19 @@ export class Attempt<T> {
     // A proxy's page may look like a member's error.
     if (!(id || refusal) || !problem?.code || !problem.outcome) throw strangerError(this.address, head.status, body);
     this.retryAfterMs = problem.retry_after_ms ?? 0;
-    throw new (refusal ? HostRefusal : CoordError)(problem.code, problem.message, problem.outcome);
+    const error = new (refusal ? HostRefusal : CoordError)(problem.code, problem.message, problem.outcome);
+    throw error.code === "unauthenticated" && this.#isByCertificate ? this.#certificateError(connection, error) : error;
+  }
+
+  /** A connection keeps the certificate of its handshake, so a replaced file needs a new one. */
+  #certificateError(connection: Connection, error: CoordError): CoordError {
+    const { transport: { dialer, refusals }, address } = this, generation = dialer.reload();
+    if (dialer.generationOf(connection.socket) === generation) {
+      refusals.refused(address, error, generation);
+      return error;
+    }
+    connection.close();
+    return new CoordError("connectionLost", `${address.text} has refused the earlier certificate`, error.outcome);
   }
 
   #networkError({ socket }: Connection, error: NodeJS.ErrnoException): CoordError {
@@ -149,6 +174,15 @@ export class Attempt<T> {
     const message = `${this.address.text}: ${describe(error).trim()}`;
     return new CoordError(code, message, this.mayHaveLeft ? "unknown" : "notApplied", error);
   }
+}
+
+/** Whether its response says nothing about the client's login. */
+function isAnonymous({ probe, path }: Request): boolean {
+  return !!probe || path.startsWith("/") || path === "login";
+}
+
+function numberIn({ headers }: Head, name: string): bigint {
+  return BigInt(/^\d+$/.exec(headers.get(name) ?? "")?.[0] ?? 0);
 }
 
 /** The error for any response of a member that is not this cluster's. */

@@ -11,11 +11,15 @@ const UPLOAD_BYTES_PER_MS = 256;
 /** With more overdue requests than this, all repeat more slowly. Otherwise they would add to an overload. */
 const CROWD = 16;
 const OPEN_ATTEMPTS_MAX = 6;
+/** How long the directory gets to find other addresses, after all have refused. */
+const SEARCH_MS = 1500;
 
 export class Call<T> {
   /** The oldest first. */
   readonly #open = new Set<Attempt<T>>();
   readonly #refusing = new Set<Address>();
+  #allRefusedAt = Infinity;
+  #hasEnded = false;
   #newest?: Attempt<T>;
   #attempts = 0;
   #silences = 0;
@@ -33,6 +37,7 @@ export class Call<T> {
       this.#launch();
       return await bounded(answer, this.limit);
     } finally {
+      this.#hasEnded = true;
       if (this.#silences > 0) this.transport.overdue--;
       clearTimeout(this.#timer);
       for (const attempt of this.#open) this.#abandon(attempt);
@@ -40,9 +45,14 @@ export class Call<T> {
   }
 
   #launch(): void {
-    if (isOver(this.limit)) return;
+    const { transport, request, limit } = this, { identity } = transport;
+    if (this.#hasEnded || isOver(limit)) return;
+    // The login file may have brought other addresses since the call began.
+    if (identity.needsChoice && !request.probe) {
+      return void identity.awaitChoice(limit).then(() => this.#launch(), this.#reject);
+    }
     if (this.#open.size === OPEN_ATTEMPTS_MAX) this.#abandon([...this.#open][0]!);
-    const { transport, request } = this, wait = request.wait && (this.#attempts === 0 ? request.wait : 1);
+    const wait = request.wait && (this.#attempts === 0 ? request.wait : 1);
     const attempt = this.#newest = new Attempt<T>(transport, transport.addresses[0]!, request, this.token, wait);
     this.#attempts++;
     this.#open.add(attempt);
@@ -54,14 +64,14 @@ export class Call<T> {
 
   #onSuccess(attempt: Attempt<T>, response: Response<T>): void {
     this.transport.lastFailure = undefined;
-    if (attempt !== this.#newest) this.transport.moveTo(attempt.address);
+    if (attempt !== this.#newest) this.transport.directory.moveTo(attempt.address);
     this.#resolve(response);
   }
 
   #onFailure(attempt: Attempt<T>, error: CoordError): void {
     const { transport, request } = this, { identity } = transport;
-    // Once a member has responded, a proxy's page shows an outage and not a wrong address.
-    if (identity.id && isStrangers(error)) error = new CoordError("unreachable", error.message, error.outcome);
+    // A proxy's page may show an outage, also at the first contact.
+    if (isStrangers(error)) error = new CoordError("unreachable", error.message, error.outcome);
     const transient = hasCode(error, ...TRANSIENT);
     // Without its session this attempt had no effect. The member only cannot know of earlier ones.
     request.inDoubt ||= attempt.mayHaveLeft && error.outcome === "unknown" && error.code !== "sessionExpired";
@@ -69,15 +79,22 @@ export class Call<T> {
       for (const other of this.#open) this.#abandon(other);
       request.inDoubt = false;
     }
-    if (isLocal(error) ? this.#refusing.add(attempt.address).size === transport.addresses.length : !transient) {
-      return this.#reject(error);
-    }
+    if (isLocal(error) ? this.#isLastRefusal(attempt.address) : !transient) return this.#reject(error);
     transport.lastFailure = transient ? error : new CoordError("unreachable", error.message);
     if (attempt !== this.#newest) return;
     transport.leave(attempt.address);
     if (error.code === "wrongCluster" && identity.isGone) return this.#reject(error);
     const backoff = Math.random() * Math.min(5 * 2 ** this.#attempts, 400);
     this.#schedule(Math.min(attempt.retryAfterMs, PATIENCE_MS) + backoff, () => this.#launch());
+  }
+
+  #isLastRefusal(address: Address): boolean {
+    const { addresses, directory } = this.transport, at = performance.now();
+    this.#refusing.add(address);
+    directory.failed(address);
+    if (!addresses.every((each) => this.#refusing.has(each))) return false;
+    this.#allRefusedAt = Math.min(this.#allRefusedAt, at);
+    return !directory.mayGrow || at >= this.#allRefusedAt + SEARCH_MS;
   }
 
   // After a blocked loop, timers fire before sockets are read. The second timer lets a response be read first.
@@ -125,8 +142,7 @@ export class Call<T> {
 
 /** Whether another address may accept what this one refuses. */
 function isLocal(error: CoordError): boolean {
-  if (error.code === "unsupported") return isStrangers(error);
-  return hasCode(error, ...LOCAL, "wrongCluster") || error instanceof HostRefusal;
+  return (hasCode(error, ...LOCAL, "wrongCluster") && error.code !== "unsupported") || error instanceof HostRefusal;
 }
 
 /** The cluster's own `unsupported` has the outcome `notApplied`. */

@@ -63,7 +63,8 @@ export class Claim {
         if (session && hasCode(error, "lockBusy", "runFailed") && !this.signal?.aborted) this.sessions.put(session);
         else if (session) await bounded(this.sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
         throwIfAborted(this.#limit.signals);
-        if (ended || await this.#outlasts(error)) continue;
+        // Without a session, a wait whose login is refused has no place to keep.
+        if (ended || ((session || error.code !== "unauthenticated") && await this.#outlasts(error))) continue;
         if (!this.#queued || !hasCode(error, ...TRANSIENT)) throw withOutcome(error, "notApplied");
         throw new CoordError("lockBusy", `"${this.name}" was not granted within the wait: ${error.message}`);
       }

@@ -3,6 +3,7 @@
 import { statSync } from "node:fs";
 import { CoordError, except, hasCode, ignore, invalid, LOCAL, TRANSIENT } from "./errors";
 import { Queue } from "./queue";
+import { Roster } from "./roster";
 import { readSecret, type Settings } from "./settings";
 import { bounded, inBackground, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
 import { type Request, type Response, Transport } from "./transport";
@@ -28,7 +29,8 @@ export class Cluster {
   #renewing = false;
 
   constructor(readonly settings: Settings) {
-    this.transport = new Transport(settings);
+    const roster = settings.stay ? undefined : new Roster(this);
+    this.transport = new Transport(settings, (version) => roster?.announce(version));
     this.#secret = settings.credentials.secret;
     if (!settings.credentials.user) this.#token = this.#secret.toString();
     if (!TOKEN.test(this.#token ?? "")) throw invalid("the token is not one line of ASCII: see coordctl login");
@@ -51,8 +53,9 @@ export class Cluster {
 
   /** Whether waiting can mend the failure of a call whose settings have worked before. */
   mayPass(error: unknown): boolean {
-    const { file, updates } = this.settings.credentials;
-    return hasCode(error, ...TRANSIENT, ...LOCAL) || (hasCode(error, "unauthenticated") && !!(file ?? updates));
+    const { credentials: { file, updates, secret }, tls } = this.settings;
+    const isFromFile = !!(file ?? updates) || (secret.length === 0 && !!tls?.cert);
+    return hasCode(error, ...TRANSIENT, ...LOCAL) || (hasCode(error, "unauthenticated") && isFromFile);
   }
 
   async close(limit: Limit): Promise<void> {

@@ -17,9 +17,12 @@ export class Dialer {
   #context?: tls.SecureContext;
   /** The contents of the files from which the context was made. */
   #loaded?: string;
+  /** Counts the contexts, and has the count at which each socket was dialed. */
+  #generation = 0;
+  readonly #generations = new WeakMap<net.Socket, number>();
 
   constructor(private readonly settings: Settings) {
-    this.#loadTls();
+    this.reload();
   }
 
   /** The IP addresses of the last good lookup, if there was one. */
@@ -38,14 +41,25 @@ export class Dialer {
     for (const { host: other } of this.settings.addresses) {
       if (!net.isIP(other) && (other === host || !this.#resolved.has(other))) this.#resolve(other).catch(ignore);
     }
-    this.#loadTls();
+    const generation = this.reload();
     const options = { host: ip ?? host, port, lookup: this.#lookup, autoSelectFamily: true };
     const servername = net.isIP(host) ? undefined : host.replace(/\.$/, ""), secureContext = this.#context;
     const socket: net.Socket = secureContext
       ? tls.connect({ ...options, servername, secureContext, rejectUnauthorized: true, ALPNProtocols: ["http/1.1"] })
       : net.connect(options);
+    this.#generations.set(socket, generation);
     // The probes keep an idle spare known to firewalls, and close it if its host has failed.
     return socket.setNoDelay().setKeepAlive(true, 1000).once("connect", () => socket.unref());
+  }
+
+  /** Reads the TLS files, and returns a number that changes with their contents. */
+  reload(): number {
+    if (this.settings.tls) this.#loadTls(this.settings.tls);
+    return this.#generation;
+  }
+
+  generationOf(socket: net.Socket): number | undefined {
+    return this.#generations.get(socket);
   }
 
   readonly #lookup: net.LookupFunction = (host, { all }, reply) => {
@@ -62,19 +76,21 @@ export class Dialer {
     return lookup;
   }
 
-  #loadTls(): void {
-    if (!this.settings.tls) return;
-    const files = [this.settings.tls.ca, this.settings.tls.cert, this.settings.tls.key];
+  #loadTls(paths: NonNullable<Settings["tls"]>): void {
+    const files = [paths.ca, paths.cert, paths.key], distinct = [...new Set(files)];
     try {
-      const texts = files.map((file) => file && readPem(file));
+      // A login file is read once, so that its key and its certificate are of the same version.
+      const contents = distinct.map((file) => file && readPem(file));
+      const texts = files.map((file) => contents[distinct.indexOf(file)]);
       if (texts.join() === this.#loaded) return;
       const [ca, cert, key] = texts;
       if (ca !== undefined) certificates(ca);
       const chain = cert === undefined ? undefined : ownFirst(cert, key ?? "");
       this.#context = tls.createSecureContext({ ca, cert: chain, key, allowPartialTrustChain: true });
       this.#loaded = texts.join();
+      this.#generation++;
     } catch (error) {
-      const names = [...new Set(files)].filter(Boolean).join(", ");
+      const names = distinct.filter(Boolean).join(", ");
       if (!this.#context) throw new CoordError("tls", `cannot use ${names}: ${describe(error)}`);
     }
   }

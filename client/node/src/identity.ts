@@ -41,7 +41,7 @@ export class Identity {
 
   /** As after a restore. Time alone does not show that, because an idle client has not tried its addresses. */
   get isGone(): boolean {
-    return this.#givenUp.size === this.transport.addresses.length;
+    return this.transport.addresses.every((address) => this.#givenUp.has(address));
   }
 
   /** The choice outlasts its last caller, whose timeout may be short. But not for long: a dial delays the exit. */
@@ -92,18 +92,20 @@ export class Identity {
       await Promise.race([call, Promise.any(probes).catch(() => call)]);
       await this.#poll(votes, limit);
     }
+    throwIfAborted(limit.signals);
     const id = clusters().size === 1 ? [...clusters()][0] : this.#majority(votes, addresses);
     if (id === undefined) {
       const listing = [...votes.ids].flatMap(([{ text }, ids]) => [...ids].map((each) => `${text} to ${each}`));
       throw new CoordError("wrongCluster", `the endpoints belong to different clusters (${listing.sort().join(", ")})` +
         ": check them, and the members' --initial-cluster");
     }
-    this.id = id;
-    transport.moveTo(addresses.find((address) => voteOf(votes, address) === id)!);
+    this.id ??= id;
+    transport.directory.moveTo(addresses.find((address) => voteOf(votes, address) === id)!);
   }
 
   /** Asks each address whose vote is open, until a majority agrees, or each has responded, failed or stayed silent. */
   async #poll(votes: Votes, limit: Limit): Promise<{ probes: Promise<void>[] }> {
+    throwIfAborted(limit.signals);  // the addresses may have changed
     const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
     // The probes are returned, because a slow one outlasts this wait.
     const probes = transport.addresses.filter((address) => !votes.final.has(address)).map(async (address) => {
@@ -137,6 +139,6 @@ export class Identity {
 
 /** A name that leads to two clusters votes for neither. */
 function voteOf({ ids }: Votes, address: Address): string | undefined {
-  const [id, other] = ids.get(address)!;
+  const [id, other] = ids.get(address) ?? [];
   return other ? undefined : id;
 }

@@ -99,7 +99,7 @@ export class Renewer {
     for (const older of this.#inFlight) if (older.sent <= sent) this.#drop(older);
     this.#silent = this.#retryAt = undefined;
     this.cluster.transport.lastFailure = undefined;
-    this.cluster.transport.moveTo(address);
+    this.cluster.transport.directory.moveTo(address);
     // The work may block the loop again before the next tick.
     this.tick(now());
   }

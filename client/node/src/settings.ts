@@ -1,8 +1,10 @@
 // The client's settings, from its options and from the variables of coordctl.
+//
+// A key or a token may have been put into any setting. So an error shows a value only if it is of the setting's kind.
 
 import { isUtf8 } from "node:buffer";
-import { readFileSync } from "node:fs";
-import { basename, resolve } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
 import { CoordError, describe, invalid } from "./errors";
 import type { ClientOptions, Duration } from "./types";
 
@@ -16,7 +18,9 @@ const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const OPTIONS: Record<keyof ClientOptions, true> = {
   endpoints: true, timeout: true, ttl: true, name: true, tls: true, caFile: true, certFile: true, keyFile: true,
   login: true, user: true, password: true, passwordFile: true, token: true, tokenFile: true, env: true, log: true,
+  stay: true,
 };
+const USER_BYTES_MAX = 64;
 
 export function readSettings(options: ClientOptions) {
   const unknown = Object.keys(options).find((name) => !Object.hasOwn(OPTIONS, name));
@@ -25,15 +29,20 @@ export function readSettings(options: ClientOptions) {
   let env: Variables = Object.fromEntries(Object.entries(options.env ?? process.env)
     .filter(([name]) => name.startsWith("COORDCTL_")).map(([name, value]) => [name, trimLine(value)]));
   if (options.login) env = { COORDCTL_LOGIN: options.login, COORDCTL_TIMEOUT: env.COORDCTL_TIMEOUT };
-  const login = env.COORDCTL_LOGIN;
-  if (login?.includes("-----BEGIN")) throw invalid("the login must be the path of a login file, and not its content");
+  const login = pathIn("login or COORDCTL_LOGIN", env.COORDCTL_LOGIN);
   if (env.COORDCTL_ENDPOINT && !(options.endpoints || env.COORDCTL_ENDPOINTS || login)) {
     throw invalid("COORDCTL_ENDPOINT has no effect: set COORDCTL_ENDPOINTS instead, or unset it");
   }
-  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || defaultEndpoints(options, login));
-  const source = options.endpoints || env.COORDCTL_ENDPOINTS || !login ? "" : ` in ${login}`;
+  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || (login ? undefined : "127.0.0.1"));
+  if (endpoints === undefined && options.tls === false && !options.login) {
+    throw invalid("COORDCTL_LOGIN needs TLS: leave out tls: false, or give other endpoints");
+  }
   return {
-    addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join(), source),
+    addresses: endpoints === undefined ? endpointsIn(login!, readLogin(login!))
+      : parseEndpoints([endpoints].flat().join(), options.endpoints ? "the option endpoints" : "COORDCTL_ENDPOINTS"),
+    /** The login file, if the addresses are from its line. */
+    endpointsFile: endpoints === undefined ? login : undefined,
+    stay: options.stay ?? switchIn("COORDCTL_STAY", env),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
     ttl: milliseconds("ttl", options.ttl ?? 10_000, TTL_MS_MIN),
     name: options.name ?? basename(process.argv[1] ?? "node"),
@@ -42,19 +51,27 @@ export function readSettings(options: ClientOptions) {
   };
 }
 
-function defaultEndpoints(options: ClientOptions, login?: string): string {
-  if (!login) return "127.0.0.1";
-  if (options.tls === false && !options.login) {
-    throw invalid("COORDCTL_LOGIN needs TLS: leave out tls: false, or give other endpoints");
-  }
-  let list;
+/** Returns nothing while the login file is missing or half written. */
+export function rereadEndpoints(login: string): Address[] | undefined {
   try {
-    // In a file that has lost its line breaks, the key would follow, and an error would show it.
-    list = /^endpoints[ \t]*[=:](?!.*-----)([^#\n]*)/im.exec(readPem(login))?.[1]?.trim();
+    const text = readLogin(login);
+    return /^-----END/m.test(text) ? endpointsIn(login, text) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function readLogin(login: string): string {
+  try {
+    return readPem(login);
   } catch (error) {
     throw new CoordError("tls", `cannot read the login file ${login}: ${describe(error)}`);
   }
-  if (list) return list.replace(/["']/g, "");
+}
+
+function endpointsIn(login: string, text: string): Address[] {
+  const list = /^endpoints[ \t]*[=:]([^#\n]*)/im.exec(text)?.[1]?.trim();
+  if (list) return parseEndpoints(list.replace(/["']/g, ""), `the login file ${login}`);
   throw invalid(`the login file ${login} has no endpoints: put "endpoints = HOST:PORT,..." on a line of its own`);
 }
 
@@ -66,21 +83,28 @@ function readTls(options: ClientOptions, env: Variables) {
   }
   const pair = inCode ? [options.certFile, options.keyFile]
     : [env.COORDCTL_TLS_CERT || login, env.COORDCTL_TLS_KEY || login];
-  const [ca, cert, key] = [options.caFile || env.COORDCTL_TLS_CA || login, ...pair].map(absolute);
+  const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || login);
+  const cert = pathIn("certFile or COORDCTL_TLS_CERT", pair[0]), key = pathIn("keyFile or COORDCTL_TLS_KEY", pair[1]);
   if (!cert !== !key) throw invalid("a client certificate and its key go together");
-  const word = (env.COORDCTL_TLS ?? "").trim(), on = options.tls || /^(true|1|yes|on)$/i.test(word);
-  if (!on && !/^(false|0|no|off|)$/i.test(word)) throw invalid(`COORDCTL_TLS must be true or false, not "${word}"`);
-  return on || ca || cert ? { ca, cert, key } : undefined;
+  return options.tls || switchIn("COORDCTL_TLS", env) || ca || cert ? { ca, cert, key } : undefined;
+}
+
+function switchIn(name: string, env: Variables): boolean {
+  const word = (env[name] ?? "").trim(), on = /^(true|1|yes|on)$/i.test(word);
+  if (!on && !/^(false|0|no|off|)$/i.test(word)) throw invalid(`${name} must be true or false`);
+  return on;
 }
 
 /** With a user the secret is a password, and without one a token or empty. */
 function readCredentials(options: ClientOptions, env: Variables) {
-  const secret = (user: string, text = "", file?: string) => ({
-    user, secret: file ? readSecret(file) : Buffer.from(text), file: absolute(file),
-    updates: absolute(env.COORDCTL_TOKEN_UPDATES),
-  });
+  const secret = (user: string, text = "", path?: string) => {
+    const file = pathIn(user ? "passwordFile or COORDCTL_PASSWORD_FILE" : "tokenFile", path);
+    const updates = env.COORDCTL_TOKEN_UPDATES ? resolve(env.COORDCTL_TOKEN_UPDATES) : undefined;
+    return { user, secret: file ? readSecret(file) : Buffer.from(text), file, updates };
+  };
   if (options.token || options.tokenFile) return secret("", trimLine(options.token), options.tokenFile);
   const user = trimLine(options.user || env.COORDCTL_USER), explicit = options.password || options.passwordFile;
+  if (Buffer.byteLength(user) > USER_BYTES_MAX) throw invalid("the user's name is too long: is it a key or a token?");
   const [password, file] = explicit ? [options.password, options.passwordFile]
     : [env.COORDCTL_PASSWORD, env.COORDCTL_PASSWORD_FILE];
   // A token may be another user's, left over in the shell, so a user with a password comes first.
@@ -90,9 +114,15 @@ function readCredentials(options: ClientOptions, env: Variables) {
   return secret("");
 }
 
-// The program may change its directory.
-function absolute(file?: string): string | undefined {
-  return file ? resolve(file) : undefined;
+/** Returns an absolute path, because the program may change its directory. Later errors may show it. */
+function pathIn(setting: string, value?: string): string | undefined {
+  if (!value) return undefined;
+  // Node's own error would show the start of a Buffer, as from readFileSync.
+  if (typeof value === "string") {
+    const folder = dirname(value), hasFolder = !/^[./]$/.test(folder) && existsSync(folder);
+    if (hasFolder || existsSync(value) || /\.(pem|crt|key)$/.test(value)) return resolve(value);
+  }
+  throw invalid(`${setting} must be the path of a file that exists, and not its content`);
 }
 
 function trimLine(text = ""): string {
@@ -106,9 +136,12 @@ function readText(file: string, { fatal = false } = {}): string {
   return new TextDecoder().decode(bytes);
 }
 
-/** Without the indentation of text from YAML, and the byte order marks of joined files. */
+/** Without the indentation of text from YAML. Joined files may have byte order marks, or lack a line end. */
 export function readPem(file: string): string {
-  return readText(file).replace(/\ufeff/g, "\n").replace(/^[ \t]+/gm, "");
+  const text = readText(file).replace(/\ufeff|(?<=-----)(?=-----BEGIN)/g, "\n").replace(/^[ \t]+/gm, "");
+  if (text.includes("-----END") && !/^-----END/m.test(text)) throw new Error("its line breaks are missing");
+  if (/^[A-Za-z0-9+/=\s]{64,}$/.test(text)) throw new Error("it is in base64, so decode it with base64 -d");
+  return text;
 }
 
 /** Returns the file's only line. */
@@ -123,18 +156,23 @@ export function readSecret(file: string): Buffer {
   return Buffer.from(lines.join());
 }
 
-export function parseEndpoints(list: string, source = ""): Address[] {
+export function parseEndpoints(list: string, source = "the list"): Address[] {
   const addresses = new Map<string, Address>();
-  for (const item of list.match(/[^,;\s]+/g) ?? []) {
-    const named = `the endpoint "${item}"${source}`;
-    if (item.includes("://")) throw invalid(`${named} is a URL: write HOST:PORT, and set TLS apart`);
-    const [, host, digits = "4701"] = /^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$/.exec(item) ?? [];
-    const port = Number(digits), text = `${host}:${port}`;
-    if (!host || port < 1 || port > 65535) throw invalid(`${named} is not HOST:PORT`);
-    addresses.set(text, { host: host.replace(/[[\]]/g, ""), port, text });
+  for (const [index, item] of (list.match(/[^,;\s]+/g) ?? []).entries()) {
+    const address = parseAddress(item);
+    const problem = item.includes("://") ? "a URL: write HOST:PORT, and set TLS apart" : "not HOST:PORT";
+    if (!address) throw invalid(`endpoint ${index + 1} of ${source} is ${problem}`);
+    addresses.set(address.text, address);
   }
   if (addresses.size === 0) throw invalid("no endpoint is given");
   return [...addresses.values()];
+}
+
+/** DNS limits a label to 63 characters, which keeps a token from being looked up and shown as a name. */
+export function parseAddress(text: string): Address | undefined {
+  const [, host, digits = "4701"] = /^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$/.exec(text) ?? [], port = Number(digits);
+  if (!host || /[\w-]{64}/.test(host) || port < 1 || port > 65535) return undefined;
+  return { host: host.replace(/[[\]]/g, ""), port, text: `${host}:${port}` };
 }
 
 export function milliseconds(name: string, duration: Duration, least = 0): number {
@@ -144,5 +182,5 @@ export function milliseconds(name: string, duration: Duration, least = 0): numbe
       .reduce((sum, [, count, unit]) => sum + Number(count) * UNIT_MS[unit as keyof typeof UNIT_MS], 0);
   }
   if (total >= least) return Math.round(total);
-  throw invalid(`${name} must be at least ${least} ms, and a text must be like 500ms, 10s or 2m, not "${duration}"`);
+  throw invalid(`${name} must be at least ${least} ms, and a text must be like 500ms, 10s or 2m`);
 }

@@ -122,6 +122,24 @@ export function pause(limit: Limit): Promise<void> {
   return bounded(new Promise<void>(ignore), limit).catch(ignore);
 }
 
+/** A timer that keeps neither the process nor its owner alive, so a client that was never closed can be collected. */
+export class WeakTimer {
+  #action: () => void = ignore;
+  #timer?: NodeJS.Timeout;
+
+  /** Replaces the action that is pending. */
+  start(ms: number, action: () => void): void {
+    clearTimeout(this.#timer);
+    this.#action = action;
+    this.#timer = setTimeout(WeakTimer.#fire, ms, new WeakRef(this)).unref();
+  }
+
+  static #fire(this: void, reference: WeakRef<WeakTimer>): void {
+    const timer = reference.deref();
+    if (timer) timer.#action();
+  }
+}
+
 /** Wakes the tasks that wait for news. */
 export class Bell {
   #next?: AbortController;

@@ -2,10 +2,12 @@
 
 import { Attempt } from "./attempt";
 import { Call } from "./call";
-import { Dialer, shuffled } from "./dialer";
-import { asCoordError, CoordError, except, hasCode, withOutcome } from "./errors";
+import { Dialer } from "./dialer";
+import { Directory } from "./directory";
+import { asCoordError, CoordError, except, hasCode, ignore, withOutcome } from "./errors";
 import { Identity } from "./identity";
 import { Pool } from "./pool";
+import { Refusals } from "./refusals";
 import type { Address, Settings } from "./settings";
 import { bounded, inBackground, type Limit, PATIENCE_MS, throwIfAborted } from "./timing";
 
@@ -44,7 +46,10 @@ export interface Request {
 
 export interface Response<T> {
   body: T;
+  status: number;
   revision: bigint;
+  /** The version of the list of members. */
+  members: bigint;
   address: Address;
   /** When the successful attempt of a request in a lane began, by `now()`. */
   sent: number;
@@ -53,9 +58,11 @@ export interface Response<T> {
 export interface Stream { parts: AsyncIterable<Buffer>; close: () => void }
 
 export class Transport {
-  /** The first one is in use, and the second one is the spare. */
+  readonly directory: Directory;
+  /** The directory's rotation. */
   readonly addresses: Address[];
   readonly dialer: Dialer;
+  readonly refusals: Refusals;
   readonly identity = new Identity(this);
   /** Of the latest attempt, unless one has succeeded since. It explains a timeout best. */
   lastFailure?: CoordError;
@@ -65,12 +72,16 @@ export class Transport {
   needsJson = false;
   /** The cluster of the member that has last responded at each address. */
   readonly clusterAt = new Map<Address, string>();
-  readonly #pools: Map<Address, Pool>;
+  readonly #pools = new Map<Address, Pool>();
+  readonly #closed = new AbortController();
+  readonly closed: AbortSignal = this.#closed.signal;
 
-  constructor(readonly settings: Settings) {
-    const dialer = this.dialer = new Dialer(settings);
-    this.addresses = shuffled(settings.addresses);
-    this.#pools = new Map(this.addresses.map((address) => [address, new Pool(dialer, address)]));
+  /** `announce` gets the version of the list of members, from each response that serves a request. */
+  constructor(readonly settings: Settings, readonly announce: (version: bigint) => void = ignore) {
+    this.dialer = new Dialer(settings);
+    this.refusals = new Refusals(this.dialer);
+    this.directory = new Directory(this);
+    this.addresses = this.directory.rotation;
   }
 
   async send<T>(request: Request, token: string, limit: Limit): Promise<Response<T>> {
@@ -91,10 +102,7 @@ export class Transport {
   leave(address: Address): void {
     this.identity.noteFailure(address);
     if (this.addresses[0] === address) this.addresses.push(this.addresses.shift()!);
-  }
-
-  moveTo(address: Address): void {
-    while (this.addresses[0] !== address) this.leave(this.addresses[0]!);
+    this.directory.failed(address);
   }
 
   /** Leaves an address that is silent. */
@@ -116,10 +124,12 @@ export class Transport {
   }
 
   poolOf(address: Address): Pool {
+    if (!this.#pools.has(address)) this.#pools.set(address, new Pool(this.dialer, address));
     return this.#pools.get(address)!;
   }
 
   close(): void {
+    this.#closed.abort();
     this.identity.stopChoice();
     for (const pool of this.#pools.values()) pool.close();
   }

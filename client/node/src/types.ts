@@ -19,8 +19,10 @@ export interface ClientOptions {
    * With this option, the client ignores all variables but `COORDCTL_TIMEOUT`.
    */
   login?: string;
-  /** `HOST:PORT` of each member to use. `COORDCTL_ENDPOINTS`, or else the login file's, or else `127.0.0.1:4701`. */
+  /** `HOST:PORT` of the members to use. `COORDCTL_ENDPOINTS`, or else the login file's, or else `127.0.0.1:4701`. */
   endpoints?: string | readonly string[];
+  /** Uses only these endpoints, also when all of them fail. `COORDCTL_STAY`. */
+  stay?: boolean;
   /** The limit for one call, including its retries. `COORDCTL_TIMEOUT`, or else 5 s. */
   timeout?: Duration;
   /** How long locks outlive a dead client. At least 1 s; the default is 10 s. */

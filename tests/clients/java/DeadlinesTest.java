@@ -104,7 +104,7 @@ final class DeadlinesTest extends Support {
     try (var relay = new Relay(); var down = new Relay()) {
       down.close();
       relay.treat("", Integer.MAX_VALUE, Relay.Treatment.NOT_FOUND);
-      var settings = new Settings().endpoints(relay.address() + "," + down.address()).timeout(Duration.ofMillis(500));
+      var settings = relay.settings().endpoints(relay.address() + "," + down.address()).timeout(Duration.ofMillis(500));
       for (int i = 0; i < 8; i++) {  // a client takes its addresses in a random order
         try (var misled = new Client(settings)) {
           CoordException error = assertThrows(CoordException.class, () -> misled.get(name));
@@ -133,7 +133,7 @@ final class DeadlinesTest extends Support {
   @Test
   void aSpareConnectionIsOpenBeforeItIsNeeded() throws Exception {
     try (var first = new Relay(); var second = new Relay();
-        var relayed = new Client(new Settings().endpoints(first.address() + "," + second.address()))) {
+        var relayed = new Client(first.settings().endpoints(first.address() + "," + second.address()))) {
       relayed.lock(name, lock -> {
         Relay spare = first.count("POST /v1/locks") > 0 ? second : first;
         eventually(() -> spare.count("GET /livez") > 1);  // the first one has compared the clusters

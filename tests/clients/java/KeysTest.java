@@ -188,7 +188,7 @@ final class KeysTest extends Support {
   @Test
   void anAddressWithAnotherServerIsPassedOver() throws Exception {
     try (var first = new Relay(); var second = new Relay();
-        var relayed = new Client(new Settings().endpoints(first.address() + "," + second.address()))) {
+        var relayed = new Client(first.settings().endpoints(first.address() + "," + second.address()))) {
       relayed.get(name);
       (first.count("GET /v1/kv") > 0 ? first : second).treat("", Integer.MAX_VALUE, Relay.Treatment.STRANGER);
       assertEquals(1, relayed.increment(name, 1));

@@ -54,11 +54,7 @@ final class Relay implements AutoCloseable {
   private final ServerSocket listener;
 
   Relay() throws IOException {
-    this("127.0.0.1", 0);
-  }
-
-  Relay(String ip, int port) throws IOException {
-    listener = new ServerSocket(port, 100, InetAddress.getByName(ip));
+    listener = new ServerSocket(0, 100, InetAddress.getByName("127.0.0.1"));
     Support.start(() -> {
       while (true) {
         Socket client = listener.accept();
@@ -75,8 +71,9 @@ final class Relay implements AutoCloseable {
     return listener.getLocalPort();
   }
 
+  /** The client stays, or else it would find a way around the relay. */
   Settings settings() {
-    return new Settings().endpoints(address());
+    return new Settings().endpoints(address()).stay();
   }
 
   /** Treats the next few requests that begin with this text. */

@@ -26,8 +26,9 @@ function test(title, body) {
   });
 }
 
+/** A client with endpoints of its own stays there. Otherwise it would find a way around its proxy. */
 function connect(options) {
-  const client = new Client({ timeout: "20s", ttl: "30s", log() {}, ...options });
+  const client = new Client({ timeout: "20s", ttl: "30s", log() {}, stay: !!options?.endpoints, ...options });
   cleanups.push(() => client.close());
   return client;
 }
@@ -44,9 +45,9 @@ async function until(condition) {
   }
 }
 
-async function listen(server, host = "127.0.0.1", port = 0) {
-  await once(server.listen(port, host).unref(), "listening");
-  return `${host}:${server.address().port}`;
+async function listen(server) {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `127.0.0.1:${server.address().port}`;
 }
 
 function responseOf({ status, page, cluster }) {
@@ -55,13 +56,13 @@ function responseOf({ status, page, cluster }) {
 
 /**
  * `fault(request, socket)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
- * `edit(text)` may change the responses. `sent` has the requests. New connections go to `target`.
+ * `sent` has the requests.
  */
-async function proxy(fault = () => {}, target = member, ...at) {
+async function proxy(fault = () => {}) {
   const cut = () => self.sockets.splice(0).forEach((each) => each.destroy());
-  const self = { fault, target, sent: [], sockets: [], cut };
+  const self = { fault, sent: [], sockets: [], cut };
   self.endpoints = await listen(net.createServer({ noDelay: true }, (near) => {
-    const far = net.connect(self.target.split(":")[1], "127.0.0.1").setNoDelay();
+    const far = net.connect(member.split(":")[1], "127.0.0.1").setNoDelay();
     let action;
     self.sockets.push(near);
     for (const [one, other] of [[near, far], [far, near]]) {
@@ -75,12 +76,11 @@ async function proxy(fault = () => {}, target = member, ...at) {
       else if (action !== "ignore") far.write(data);
     });
     far.on("data", (data) => {
-      if (self.edit) data = Buffer.from(self.edit(data.toString("latin1"), near), "latin1");
       if (action === "lose") near.destroy();
       else if (self.delay) setTimeout(() => near.write(data), self.delay);
       else near.write(data);
     });
-  }), ...at);
+  }));
   return self;
 }
 

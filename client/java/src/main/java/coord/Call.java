@@ -21,6 +21,8 @@ import java.util.function.Consumer;
  */
 final class Call {
   private static final long CANCEL_CHECK = 250;
+  /** How long the directory gets to find other addresses, after all have refused. */
+  private static final long SEARCH = 1500;
 
   private record Result(Race.Flight flight, Response response, CoordException error) {}
 
@@ -36,6 +38,7 @@ final class Call {
   private final Set<Endpoint> passed = new HashSet<>();
   /** For each attempt whose response is arriving, when its latest part did. */
   private final Map<Race.Flight, Long> arriving = new ConcurrentHashMap<>();
+  private long allRefusedAt = Clock.NEVER;
   private Race.Flight newest;
   private CoordException lastError;
   /** The latest refusal by another cluster, or null. */
@@ -99,7 +102,7 @@ final class Call {
     while (true) {
       long now = Clock.now();
       if (cluster.isClosed() || closing.getAsBoolean()) throw CoordException.closed();
-      if (passed.size() == cluster.endpoints.size() && isClusterGone()) throw foreign;
+      if (isClusterGone() && passed.containsAll(cluster.directory.rotation())) throw foreign;
       long arrivedAt = arriving.values().stream().reduce(-Clock.NEVER, Math::max);
       // A watch has no timeout, and would only begin the same download again.
       long end = request.isWatch() ? Math.max(deadline, arrivedAt + cluster.timeout) : deadline;
@@ -122,10 +125,8 @@ final class Call {
   }
 
   private void noteFailure(Race.Flight flight, CoordException error) {
-    int count = cluster.endpoints.size();
     if (error.is("wrongCluster")) foreign = error;
-    if (error.retry == CoordException.Retry.ELSEWHERE && refusing.add(flight.endpoint())
-        && refusing.size() == count) {
+    if (error.retry == CoordException.Retry.ELSEWHERE && isLastRefusal(flight.endpoint())) {
       throw isClusterGone() ? foreign : error;
     }
     // A member's own error says more than another cluster or a page, and those more than an address that is down.
@@ -134,9 +135,17 @@ final class Call {
       // The addresses that are down may be the client's own cluster, in an outage.
       lastError = error == foreign ? new CoordException("unreachable", error.getMessage()) : error;
     }
-    int laps = ++failures / count;
+    int laps = ++failures / cluster.directory.rotation().size();
     long pause = laps == 0 ? 0 : Clock.jittered(Math.min(25L << Math.min(laps, 4), 250));
     race.failed(flight, Math.max(pause, error.retryAfter));
+  }
+
+  private boolean isLastRefusal(Endpoint endpoint) {
+    refusing.add(endpoint);
+    cluster.directory.failed(endpoint);
+    if (!refusing.containsAll(cluster.directory.rotation())) return false;
+    allRefusedAt = Math.min(allRefusedAt, Clock.now());
+    return !cluster.directory.mayGrow() || Clock.now() >= allRefusedAt + SEARCH;
   }
 
   private boolean isClusterGone() {
@@ -148,7 +157,7 @@ final class Call {
     if (arriving.isEmpty()) cluster.noteOutage();
     if (lastError != null && race.addressesInFlight() == 0) return lastError;
     return new CoordException("deadlineExceeded", "no response in time from "
-        + cluster.current().address + (lastError == null ? "" : "; " + lastError.getMessage()));
+        + cluster.directory.current().address + (lastError == null ? "" : "; " + lastError.getMessage()));
   }
 
   private void launch(Race.Flight flight) {

@@ -7,21 +7,18 @@ import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.SocketException;
 import java.security.Security;
-import java.util.ArrayList;
-import java.util.Collections;
 import java.util.Deque;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 
-/** The addresses and the connections. It makes single attempts, which block a worker. */
+/** The connections. It makes single attempts, which block a worker. */
 final class Cluster {
   /** A member closes a connection after 5 s without a first request, and later after 120 s. */
   private static final long UNUSED_FOR = 4000;
@@ -39,7 +36,10 @@ final class Cluster {
   }
 
   final Threads threads = new Threads();
-  final List<Endpoint> endpoints;
+  /** Has the keeper tick soon. */
+  final Runnable wakeKeeper;
+  final Directory directory;
+  final Roster roster;
   final long timeout;
   /** The program's, for its sessions. */
   final String name;
@@ -48,37 +48,24 @@ final class Cluster {
   /** Null without TLS. */
   private final Supplier<SSLContext> tls;
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
-  private final AtomicReference<Endpoint> current;
+  /** Null without a certificate from a file. */
+  private final Refusals refusals;
   private volatile boolean closed;
   /** A proxy has changed a bare value's response, so gets ask for none again. */
   private volatile boolean needsJson;
   private volatile long hintDueAt;
 
-  Cluster(Settings settings) {
-    endpoints = new ArrayList<>(settings.parseEndpoints());
-    Collections.shuffle(endpoints);  // spreads a fleet over the members
-    current = new AtomicReference<>(endpoints.get(0));
+  Cluster(Settings settings, Runnable wakeKeeper) {
+    settings.refuseMisplacedSecrets();
+    this.wakeKeeper = wakeKeeper;
+    directory = new Directory(this, settings);
+    roster = new Roster(this, settings.parseSwitch("STAY"));
     timeout = settings.parseTimeout();
     name = settings.name;
     login = new Login(settings);
     tls = settings.parseTls(threads);
-    endpoints.forEach(each -> each.refresh(threads));  // DNS may be down at the first failover
-  }
-
-  Endpoint current() {
-    return current.get();
-  }
-
-  Endpoint after(Endpoint endpoint) {
-    return endpoints.get((endpoints.indexOf(endpoint) + 1) % endpoints.size());
-  }
-
-  void leave(Endpoint endpoint) {
-    current.compareAndSet(endpoint, after(endpoint));
-  }
-
-  void stayAt(Endpoint endpoint) {
-    current.set(endpoint);
+    refusals = tls instanceof Tls files && files.hasCertificate() ? new Refusals(files) : null;
+    directory.rotation().forEach(each -> each.refresh(threads));  // DNS may be down at the first failover
   }
 
   boolean isClosed() {
@@ -90,12 +77,17 @@ final class Cluster {
     identity.choose(route);
     var forLogin = new Route(route.flight, route.forRenewals, route.expiry, () -> true);
     String token = login.token(route, logIn -> exchange(forLogin, logIn, ""));
+    boolean byCertificate = refusals != null && token.isEmpty();
+    if (byCertificate) refusals.check(route.flight.endpoint());
     try {
       Response response = exchange(route, request, token);
       login.accepted();
       return response;
     } catch (CoordException e) {
-      throw e.is("unauthenticated") && login.refused(token) ? e.retry(CoordException.Retry.LATER) : e;
+      if (!e.is("unauthenticated")) throw e;
+      if (login.refused(token)) throw e.retry(CoordException.Retry.LATER);
+      if (byCertificate) refusals.refused(route.flight.endpoint(), e);
+      throw e;
     }
   }
 
@@ -122,6 +114,12 @@ final class Cluster {
       endpoint.cluster = response.cluster();
       endpoint.respondedAt = Clock.now();
     }
+    // A connection keeps the certificate of its handshake, so a replaced file needs a new one.
+    if (response.status() == 401 && refusals != null && connection.context != tls.get()) {
+      connection.close();
+      throw new CoordException("connectionLost", response.error(endpoint.address).outcome(),
+          endpoint.address + " has refused the earlier certificate", null);
+    }
     // A balancer or DNS may have tied this connection to a member without a quorum or a cluster. A
     // young one stays, so that an outage costs at most one handshake a second.
     boolean suspect = (response.status() >= 500 || response.cluster() == null)
@@ -139,8 +137,8 @@ final class Cluster {
     String seconds = Objects.requireNonNullElse(Security.getProperty("networkaddress.cache.ttl"),
         System.getProperty("sun.net.inetaddr.ttl", "30"));
     long now = Clock.now();
-    List<String> silent = endpoints.stream().filter(each -> each.isName() && now > each.respondedAt + timeout / 2)
-        .map(each -> each.host).distinct().toList();
+    List<String> silent = directory.rotation().stream()
+        .filter(each -> each.isName() && now > each.respondedAt + timeout / 2).map(each -> each.host).distinct().toList();
     if (silent.isEmpty() || seconds.strip().matches("[012]") || now < hintDueAt) return;
     hintDueAt = now + HINT_INTERVAL;
     threads.warn("no member responds at " + silent + ". If a name has moved, the JVM's cache hides its new address: "
@@ -152,7 +150,7 @@ final class Cluster {
     for (Connection each : open) {
       if (now >= each.expiry) each.close();
     }
-    for (Endpoint each : endpoints) {
+    for (Endpoint each : directory.all()) {
       each.idle(true).removeIf(connection -> now >= connection.expiry);
       each.idle(false).removeIf(connection -> now >= connection.expiry);
     }
@@ -166,10 +164,16 @@ final class Cluster {
   /** Like send, with the given token or none. */
   private Response exchange(Route route, Request request, String token) {
     // Without TLS, credentials wait for a member's response at this address. The client may only lack its CA.
-    if (tls == null && (!token.isEmpty() || request.path.equals("/v1/login"))) identity.requireMember(route);
+    boolean isLogin = request.path.equals("/v1/login");
+    if (tls == null && (!token.isEmpty() || isLogin)) identity.requireMember(route);
     boolean bare = request.bare && !needsJson;
     Response response = transfer(route, request, token);
     identity.check(route.flight, response);
+    if (response.cluster() != null && response.status() < 500 && response.status() != 401 && !isLogin) {
+      if (refusals != null) refusals.accepted(route.flight.endpoint());
+      directory.served(route.flight.endpoint());
+      roster.announce(response.membersVersion());
+    }
     if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);
     if (bare && !response.isIntactBareValue()) {
       needsJson = true;

@@ -17,6 +17,8 @@ public class CoordException extends RuntimeException {
   private final Outcome outcome;
   transient Retry retry;
   transient long retryAfter;
+  /** A member has refused the certificate of a file, which may be replaced. */
+  transient boolean awaitsFile;
   /** The response's Coord-Revision, or 0. */
   transient long revision;
 
@@ -55,6 +57,7 @@ public class CoordException extends RuntimeException {
     var copy = new CoordException(code, overall, getMessage(), getCause());
     copy.retry = retry;
     copy.retryAfter = retryAfter;
+    copy.awaitsFile = awaitsFile;
     copy.revision = revision;
     return copy;
   }
@@ -83,7 +86,7 @@ public class CoordException extends RuntimeException {
   boolean isTemporary(boolean proven) {
     return retry == Retry.LATER || endedSession() || is("lockCancelled", "storageFull")
         || proven && !is("wrongCluster")
-            && (retry == Retry.ELSEWHERE || is("unsupported", "internal"));
+            && (retry == Retry.ELSEWHERE || awaitsFile || is("unsupported", "internal"));
   }
 
   /** Whether a failed write took effect. It covers all attempts that the client has made. */

@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -28,8 +29,9 @@ import javax.net.ssl.SSLSocket;
 /** One address of the cluster: its last good IP addresses, and its idle connections. */
 final class Endpoint {
   private static final Pattern ITEM = Pattern.compile("[^,;\\s]+");
+  /** DNS limits a label to 63 characters, which keeps a token from being looked up and shown as a name. */
   private static final Pattern FORM =
-      Pattern.compile("(\\[[\\w:.%-]+]|[\\w.-]+)(?::([0-9]{1,5}))?");
+      Pattern.compile("(?!.*[\\w-]{64})(\\[[\\w:.%-]+]|[\\w.-]+)(?::([0-9]{1,5}))?");
 
   /** HOST:PORT, as in the Host header. */
   final String address;
@@ -45,29 +47,35 @@ final class Endpoint {
   private final Deque<Connection> idleForCalls = new ConcurrentLinkedDeque<>();
   private final Deque<Connection> idleForRenewals = new ConcurrentLinkedDeque<>();
 
-  private Endpoint(String text, String source) {
-    Matcher parts = FORM.matcher(text);
-    port = !parts.matches() ? 0 : parts.group(2) == null ? 4701 : Integer.parseInt(parts.group(2));
-    if (port < 1 || port > 65_535) {
-      throw new CoordException("invalidArgument", "the endpoint \"" + text + "\"" + source + " is "
-          + (text.contains("://") ? "a URL: write HOST:PORT, and set TLS apart" : "not HOST or HOST:PORT"));
-    }
-    dnsName = parts.group(1);
+  private Endpoint(String dnsName, int port) {
+    this.dnsName = dnsName;
+    this.port = port;
     host = dnsName.replaceAll("^\\[|[].]$", "");
     address = dnsName.replaceAll("\\.$", "") + ":" + port;
   }
 
   /** Returns the same name and port, fixed to this IP address. */
   private Endpoint pinnedTo(InetAddress ip) {
-    var pinned = new Endpoint(address, "");
+    var pinned = new Endpoint(dnsName, port);
     pinned.known = List.of(ip);
     pinned.resolving.set(true);
     return pinned;
   }
 
-  /** The source is for the message of an error. */
+  static Optional<Endpoint> parse(String text) {
+    Matcher parts = FORM.matcher(text);
+    int port = !parts.matches() ? 0 : parts.group(2) == null ? 4701 : Integer.parseInt(parts.group(2));
+    return port < 1 || port > 65_535 ? Optional.empty() : Optional.of(new Endpoint(parts.group(1), port));
+  }
+
+  /** An error names the source, and shows no part of the list, which may be a key. */
   static List<Endpoint> parseAll(String list, String source) {
-    List<Endpoint> all = ITEM.matcher(list).results().map(each -> new Endpoint(each.group(), source)).toList();
+    var all = new ArrayList<Endpoint>();
+    for (Matcher item = ITEM.matcher(list); item.find();) {
+      String problem = item.group().contains("://") ? "a URL: write HOST:PORT, and set TLS apart" : "not HOST:PORT";
+      all.add(parse(item.group()).orElseThrow(() ->
+          new CoordException("invalidArgument", "endpoint " + (all.size() + 1) + " of " + source + " is " + problem)));
+    }
     if (all.isEmpty()) throw new CoordException("invalidArgument", "no endpoint is given");
     return all;
   }
@@ -132,6 +140,8 @@ final class Endpoint {
   static final class Connection {
     volatile long expiry;
     final long openedAt = Clock.now();
+    /** That of its handshake, or null. */
+    SSLContext context;
     private final Socket socket = new Socket(Proxy.NO_PROXY);
     private final Set<Connection> open;
     private OutputStream output;
@@ -146,6 +156,7 @@ final class Endpoint {
 
     /** Uses TLS unless the context is null. */
     void connect(InetSocketAddress address, String host, SSLContext context) throws IOException {
+      this.context = context;
       socket.setTcpNoDelay(true);
       socket.connect(address);
       Socket stream = context == null ? socket : handshake(host, address.getPort(), context);

@@ -46,13 +46,14 @@ final class Identity {
   /** Compares the addresses before the first request. A single IP address needs only its first response. */
   void choose(Cluster.Route route) {
     Race.Flight flight = route.flight();
-    if (id() != null || cluster.endpoints.size() == 1 && flight.endpoint().split().size() == 1) return;
+    List<Endpoint> endpoints = cluster.directory.rotation();
+    if (id() != null || endpoints.size() == 1 && flight.endpoint().split().size() == 1) return;
     String first = ask(flight, false, route.expiry()).cluster();
     synchronized (this) {
       if (id() != null) return;
       if (flight.startedAt() <= disagreedAt) throw disagreement;
       try {
-        id.set(compare(flight.endpoint(), first));
+        id.compareAndSet(null, compare(endpoints, flight.endpoint(), first));
       } catch (InterruptedException e) {
         throw CoordException.closed();
       }
@@ -81,21 +82,36 @@ final class Identity {
         .retry(CoordException.Retry.ELSEWHERE);
   }
 
+  /**
+   * Returns a response with the id of the address's cluster, from a health check at this path. It needs no login,
+   * because a refusal has the id too.
+   */
+  Response ask(Cluster.Route route, String path) {
+    Response response = cluster.transfer(route, new Request("GET", path), "");
+    if (!response.isFromMember()) {  // a proxy may pass on only the API
+      response = cluster.transfer(route, new Request("GET", "/v1/members"), "");
+    }
+    if (response.cluster() != null) return response;
+    String address = route.flight().endpoint().address;
+    throw response.isFromMember()
+        ? new CoordException("noQuorum", address + " has not joined a cluster yet") : response.error(address);
+  }
+
   /** Whether only other clusters have responded for long, as after a restore. */
   boolean isGone() {
     return foreignSince > ownSeenAt && Clock.now() >= foreignSince + FOREIGN_MAX;
   }
 
   /** Returns the cluster of most endpoints, or else the only one that responds. */
-  private String compare(Endpoint first, String firstId) throws InterruptedException {
+  private String compare(List<Endpoint> endpoints, Endpoint first, String firstId) throws InterruptedException {
     long end = Clock.now() + Math.min(SILENCE_MAX, cluster.timeout / 2);
     BlockingQueue<Vote> votes = new LinkedBlockingQueue<>();
-    cluster.endpoints.forEach(each -> cluster.threads.run(() -> poll(each, each == first ? firstId : null, votes)));
+    endpoints.forEach(each -> cluster.threads.run(() -> poll(each, each == first ? firstId : null, votes)));
     Map<String, Set<String>> ids = new TreeMap<>(Map.of(first.address, new TreeSet<>(Set.of(firstId))));
     var arrived = new ArrayList<Vote>();
     // Those of whose IP addresses most have responded, or none is left to wait for.
     var settled = new HashSet<Endpoint>();
-    while (settled.size() < cluster.endpoints.size() && majority(ids, settled) == null) {
+    while (settled.size() < endpoints.size() && majority(ids, settled, endpoints.size()) == null) {
       Vote vote = votes.poll(end - Clock.now(), TimeUnit.MILLISECONDS);
       if (vote == null) break;
       arrived.add(vote);
@@ -105,7 +121,7 @@ final class Identity {
       if (its.size() == vote.ipCount || 2 * responses > vote.ipCount) settled.add(vote.endpoint);
     }
     String chosen = ids.values().stream().allMatch(Set.of(firstId)::equals) ? firstId
-        : majority(ids, cluster.endpoints);
+        : majority(ids, endpoints, endpoints.size());
     if (chosen != null) return chosen;
     disagreedAt = Clock.now();
     disagreement = new CoordException("wrongCluster", "the endpoints belong to different clusters "
@@ -114,11 +130,10 @@ final class Identity {
   }
 
   /** Returns null if there is none. A name counts once, and not at all if it leads to two clusters. */
-  private String majority(Map<String, Set<String>> ids, Collection<Endpoint> voters) {
-    List<String> all = voters.stream().map(each -> each.address).distinct().map(ids::get)
+  private static String majority(Map<String, Set<String>> ids, Collection<Endpoint> voters, int count) {
+    List<String> all = voters.stream().map(each -> each.address).map(ids::get)
         .filter(each -> each != null && each.size() == 1).flatMap(Set::stream).toList();
-    return all.stream().filter(each -> 2 * Collections.frequency(all, each) > cluster.endpoints.size())
-        .findAny().orElse(null);
+    return all.stream().filter(each -> 2 * Collections.frequency(all, each) > count).findAny().orElse(null);
   }
 
   /** Asks each IP address of the endpoint, unless it has only one, whose cluster is known. */
@@ -140,16 +155,7 @@ final class Identity {
     }
   }
 
-  /** Returns a response with the id of the address's cluster. It needs no login, because a refusal has the id too. */
   private Response ask(Race.Flight flight, boolean forRenewals, long expiry) {
-    var route = new Cluster.Route(flight, forRenewals, expiry, () -> true);
-    Response response = cluster.transfer(route, new Request("GET", "/livez"), "");
-    if (!response.isFromMember()) {  // a proxy may pass on only the API
-      response = cluster.transfer(route, new Request("GET", "/v1/members"), "");
-    }
-    if (response.cluster() != null) return response;
-    String address = flight.endpoint().address;
-    throw response.isFromMember()
-        ? new CoordException("noQuorum", address + " has not joined a cluster yet") : response.error(address);
+    return ask(new Cluster.Route(flight, forRenewals, expiry, () -> true), "/livez");
   }
 }

@@ -46,12 +46,10 @@ final class Keeper {
   private volatile long logDueAt;
 
   Keeper(Settings settings) {
-    cluster = new Cluster(settings);
+    cluster = new Cluster(settings, this::wake);
     defaultTtl = settings.ttl;
     thread = cluster.threads.create("keeper", this::run);
-    sessions = new Sessions(cluster, () -> {
-      if (asleep) LockSupport.unpark(thread);
-    });
+    sessions = new Sessions(cluster, this::wake);
     thread.start();
   }
 
@@ -120,6 +118,10 @@ final class Keeper {
     return Stream.concat(claims.stream().map(each -> each.thread), shardThreads.keySet().stream());
   }
 
+  private void wake() {
+    if (asleep) LockSupport.unpark(thread);
+  }
+
   private void run() {
     while (!cluster.isClosed()) {
       try {
@@ -128,7 +130,7 @@ final class Keeper {
         // No memory, or no thread could start. The deadlines matter most then, so go on.
       }
       asleep = true;
-      if (!sessions.live.isEmpty()) asleep = false;
+      if (!sessions.live.isEmpty() || cluster.directory.isInHeadStart()) asleep = false;
       Thread.interrupted();  // or else parking would return at once
       LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(asleep ? IDLE_TICK : TICK));
     }
@@ -155,7 +157,9 @@ final class Keeper {
       }
     });
     sessions.trim(now);
-    if (now >= spareDueAt && !sessions.live.isEmpty() && cluster.endpoints.size() > 1) {
+    cluster.directory.tick(now);
+    cluster.roster.tick(now);
+    if (now >= spareDueAt && !sessions.live.isEmpty() && cluster.directory.rotation().size() > 1) {
       spareDueAt = now + Clock.jittered(SPARE_CHECK);
       cluster.threads.run(this::keepSpare);
     }
@@ -167,8 +171,9 @@ final class Keeper {
 
   /** Keeps a connection for renewals open at the next member that responds. */
   private void keepSpare() {
-    Endpoint current = cluster.current();
-    for (Endpoint next = cluster.after(current); next != current; next = cluster.after(next)) {
+    Endpoint current = cluster.directory.current();
+    for (Endpoint next : cluster.directory.after(current)) {
+      if (next == current) return;
       var flight = new Race.Flight(next, false, Clock.now());
       var route = new Cluster.Route(flight, true, Clock.now() + SPARE_CHECK, () -> true);
       try {

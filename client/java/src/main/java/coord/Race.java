@@ -13,13 +13,13 @@ final class Race {
   /** One attempt. It needs a new connection if the race has a silent one at that address. */
   record Flight(Endpoint endpoint, boolean fresh, long startedAt) {}
 
-  private final Cluster cluster;
+  private final Directory directory;
   private final List<Flight> flights = new ArrayList<>();
   private Flight last;
   private long retryAt = Clock.NEVER;
 
   Race(Cluster cluster) {
-    this.cluster = cluster;
+    directory = cluster.directory;
   }
 
   boolean hasStarted() {
@@ -35,13 +35,13 @@ final class Race {
   }
 
   Flight start(long now, long rivalAfter) {
-    Endpoint next = cluster.current();
+    Endpoint next = directory.current();
     if (last != null) {
-      cluster.leave(last.endpoint);
+      directory.leave(last.endpoint);
       // A silent address gets another attempt only at the pace of rivals.
       boolean rivalDue = flights.stream().allMatch(each -> now >= each.startedAt + rivalAfter);
-      next = cluster.after(last.endpoint);
-      while (!rivalDue && next != last.endpoint && isSilent(next)) next = cluster.after(next);
+      List<Endpoint> order = directory.after(last.endpoint);
+      next = order.stream().filter(each -> rivalDue || !isSilent(each)).findFirst().orElse(order.get(order.size() - 1));
     }
     last = new Flight(next, isSilent(next), now);
     flights.add(last);
@@ -54,7 +54,7 @@ final class Race {
 
   /** The cluster responds at this flight's address. The next attempt begins a new race. */
   void won(Flight flight) {
-    cluster.stayAt(flight.endpoint);
+    directory.stayAt(flight.endpoint);
     flights.clear();
     last = null;
   }

@@ -31,6 +31,11 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     return Math.max(0, number("coord-revision"));
   }
 
+  /** Returns the version of the list of members, or 0. */
+  long membersVersion() {
+    return Math.max(0, number("coord-members"));
+  }
+
   Json json() {
     return Json.parse(body);
   }

@@ -32,7 +32,7 @@ final class Retries {
         work.run(hold);
         return;
       } catch (CoordException e) {
-        boolean temporary = e.isTemporary(false) || e.is("compacted", "tls");
+        boolean temporary = e.isTemporary(false) || e.awaitsFile || e.is("compacted", "tls");
         if (!temporary || hold.isStopped() || persists(e, ttl) && hasHandler) throw e;
         hold.keeper.pauseAfter(e, "the work of " + hold.describe(), PAUSE_MIN);
       } finally {

@@ -22,6 +22,7 @@ public final class Settings {
   private static final Pattern DURATION_PART = Pattern.compile("([0-9]+\\.?[0-9]*|\\.[0-9]+)(ms|[smhd])");
   private static final Map<String, Integer> UNITS =
       Map.of("ms", 1, "s", 1000, "m", 60_000, "h", 3_600_000, "d", 86_400_000);
+  private static final int USER_BYTES_MAX = 64;
 
   /** Both are by the variables' names, without COORDCTL_. The values were set in code, and come first. */
   private final Map<String, String> values = new HashMap<>();
@@ -45,7 +46,8 @@ public final class Settings {
 
   /**
    * Takes the endpoints, the CA and the user's certificate from a login file, and ignores all variables
-   * but {@code COORDCTL_TIMEOUT}. Each new connection reads the file's key and certificates.
+   * but {@code COORDCTL_TIMEOUT}. Each new connection reads the file's key and certificates, and its endpoints are
+   * read again after a failure.
    */
   public Settings login(Path file) {
     if (file.toString().isEmpty()) throw new CoordException("invalidArgument", "the path of the login file is empty");
@@ -56,6 +58,11 @@ public final class Settings {
   /** Sets the addresses, as {@code HOST:PORT,HOST:PORT}. The default is the login file's, or else 127.0.0.1:4701. */
   public Settings endpoints(String addresses) {
     return set("ENDPOINTS", addresses);
+  }
+
+  /** Uses only the given addresses, also when all of them fail. */
+  public Settings stay() {
+    return set("STAY", "true");
   }
 
   /** Limits one call, including its retries. The default is 5 s. */
@@ -122,17 +129,31 @@ public final class Settings {
     return values.getOrDefault(name, variables.getOrDefault(name, ""));
   }
 
-  List<Endpoint> parseEndpoints() {
-    if (get("LOGIN").contains("-----BEGIN")) {
-      throw new CoordException("invalidArgument", "the login must be the path of a login file, and not its content");
+  /** A key or a token may have been put into any setting. Later errors show only values that have passed here. */
+  void refuseMisplacedSecrets() {
+    for (String each : List.of("LOGIN", "TLS_CA", "TLS_CERT", "TLS_KEY", "PASSWORD_FILE")) {
+      requirePath((values.containsKey(each) ? "the setting for " : "") + "COORDCTL_" + each, get(each));
     }
+    if (tokenFile != null) requirePath("tokenFile", tokenFile.toString());
+    if (get("USER").getBytes(UTF_8).length > USER_BYTES_MAX) {
+      throw new CoordException("invalidArgument", "the user's name is too long: is it a key or a token?");
+    }
+  }
+
+  /** Returns the login file if the addresses are from its line, or else "". */
+  String endpointsFile() {
+    return get("ENDPOINTS").isEmpty() ? get("LOGIN") : "";
+  }
+
+  List<Endpoint> parseEndpoints() {
+    if (!endpointsFile().isEmpty()) return LoginFile.endpointsOf(endpointsFile());
     String text = get("ENDPOINTS");
-    if (text.isEmpty() && !get("LOGIN").isEmpty()) return Tls.endpointsOf(get("LOGIN"));
     if (text.isEmpty() && !get("ENDPOINT").isEmpty()) {
       throw new CoordException("invalidArgument",
           "COORDCTL_ENDPOINT has no effect: set COORDCTL_ENDPOINTS instead, or unset it");
     }
-    return Endpoint.parseAll(text.isEmpty() ? "127.0.0.1" : text, "");
+    return Endpoint.parseAll(text.isEmpty() ? "127.0.0.1" : text,
+        values.containsKey("ENDPOINTS") ? "the setting endpoints" : "COORDCTL_ENDPOINTS");
   }
 
   long parseTimeout() {
@@ -141,18 +162,22 @@ public final class Settings {
     double millis = parts.results()
         .mapToDouble(part -> Double.parseDouble(part.group(1)) * UNITS.get(part.group(2))).sum();
     if (millis < 1 || !parts.replaceAll("").isEmpty()) {
-      throw new CoordException("invalidArgument", "the timeout \"" + text + "\" is not like 5s");
+      throw new CoordException("invalidArgument", "the timeout or COORDCTL_TIMEOUT must be at least 1 ms, and like 5s");
     }
     return Math.min((long) millis, Clock.NEVER);
   }
 
-  /** Returns null without TLS. */
-  Supplier<SSLContext> parseTls(Threads threads) {
-    boolean wanted = switch (get("TLS").strip().toLowerCase(Locale.ROOT)) {
+  boolean parseSwitch(String setting) {
+    return switch (get(setting).strip().toLowerCase(Locale.ROOT)) {
       case "true", "yes", "on", "1" -> true;
       case "false", "no", "off", "0", "" -> false;
-      default -> throw new CoordException("invalidArgument", "COORDCTL_TLS must be true or false");
+      default -> throw new CoordException("invalidArgument", "COORDCTL_" + setting + " must be true or false");
     };
+  }
+
+  /** Returns null without TLS. */
+  Supplier<SSLContext> parseTls(Threads threads) {
+    boolean wanted = parseSwitch("TLS");
     SSLContext given = sslContext;
     boolean hasCertificate = given != null || !(get("TLS_CERT") + get("TLS_KEY")).isEmpty();
     boolean replacesVariable = !values.containsKey("LOGIN") && (given != null || values.containsKey("TLS_CERT"));
@@ -162,7 +187,18 @@ public final class Settings {
     }
     if (given != null) return () -> given;
     if (!wanted && !hasCertificate && tlsFile("TLS_CA").isEmpty()) return null;
-    return new Tls(tlsFile("TLS_CA"), tlsFile("TLS_CERT"), tlsFile("TLS_KEY"), threads)::context;
+    return new Tls(tlsFile("TLS_CA"), tlsFile("TLS_CERT"), tlsFile("TLS_KEY"), threads);
+  }
+
+  private static void requirePath(String setting, String value) {
+    var file = new File(value);
+    File folder = file.getParentFile();
+    if (value.isEmpty() || file.exists() || value.matches(".*\\.(pem|crt|key)")
+        || folder != null && !folder.getPath().matches("[./]") && folder.exists()) {
+      return;
+    }
+    throw new CoordException("invalidArgument",
+        setting + " must be the path of a file that exists, and not its content");
   }
 
   /** Under the locale C, which containers often have, the JVM garbles all but ASCII. Linux has the bytes. */

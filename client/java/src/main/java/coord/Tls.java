@@ -27,6 +27,7 @@ import java.util.Base64;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
@@ -36,10 +37,9 @@ import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509KeyManager;
 
 /** The TLS context from PEM files that may change, such as a login file. The last good one outlasts a replacement. */
-final class Tls {
-  /** In a file that has lost its line breaks, the key would follow, and an error would show it. */
-  private static final Pattern ENDPOINTS =
-      Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](?!.*-----)([^#\\r\\n]*)");
+final class Tls implements Supplier<SSLContext> {
+  private static final Pattern END_LINE = Pattern.compile("(?m)^[ \\t]*-----END");
+  private static final Pattern BASE64 = Pattern.compile("[A-Za-z0-9+/=\\s]{64,}");
   private static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN (TRUSTED )?CERTIFICATE-----([^-]*)");
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([A-Za-z0-9+/=\\s]*)-----END");
@@ -50,6 +50,8 @@ final class Tls {
   private final Threads threads;
   private List<String> contents;
   private SSLContext context;
+  /** The cause of the latest reading's failure, which is logged only once. */
+  private String warning;
 
   /** An empty path means the system's CAs, or no client certificate. */
   Tls(String ca, String certificate, String key, Threads threads) {
@@ -58,9 +60,22 @@ final class Tls {
     context();
   }
 
+  @Override
+  public SSLContext get() {
+    return context();
+  }
+
+  boolean hasCertificate() {
+    return !files.get(1).isEmpty();
+  }
+
+  /** Reads the files. It returns the same object until their contents change. */
   synchronized SSLContext context() {
     try {
-      List<String> now = List.of(read(files.get(0)), read(files.get(1)), read(files.get(2)));
+      // A login file is read once, so that its key and its certificate are of the same version.
+      var now = new ArrayList<String>();
+      for (String each : files) now.add(files.indexOf(each) < now.size() ? now.get(files.indexOf(each)) : read(each));
+      warning = null;
       if (!now.equals(contents)) {
         contents = now;
         context = build(now.get(0), now.get(1), now.get(2));
@@ -68,22 +83,10 @@ final class Tls {
     } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
       String message = "cannot use the TLS files " + String.join(" ", new LinkedHashSet<>(files)).strip() + ": " + e;
       if (context == null) throw new CoordException("tls", Outcome.NOT_APPLIED, message, e);
-      threads.warn(message + "; the last good ones stay in use", null);
+      if (!message.equals(warning)) threads.warn(message + "; the last good ones stay in use", null);
+      warning = message;
     }
     return context;
-  }
-
-  /** Reads a login file's line of endpoints. */
-  static List<Endpoint> endpointsOf(String login) {
-    try {
-      Matcher line = ENDPOINTS.matcher(read(login));
-      String list = line.find() ? line.group(1).replaceAll("[,;\"'\\s]+", " ").strip() : "";
-      if (!list.isEmpty()) return Endpoint.parseAll(list, " of the login file " + login);
-    } catch (IOException e) {
-      throw new CoordException("tls", Outcome.NOT_APPLIED, "cannot read the login file " + login + ": " + e, e);
-    }
-    throw new CoordException("invalidArgument",
-        "the login file " + login + " has no endpoints: it needs \"endpoints = HOST:PORT,...\" on a line of its own");
   }
 
   /** Throws unless the certificate has exactly this DNS name, or a wildcard for its first label. */
@@ -100,9 +103,13 @@ final class Tls {
     throw new SSLException("the certificate is not for " + host);
   }
 
-  private static String read(String file) throws IOException {
+  static String read(String file) throws IOException {
     String text = file.isEmpty() ? "" : new String(Files.readAllBytes(Path.of(file)), UTF_8);
     if (text.contains("\0")) throw new IOException(file + " must be PEM text in UTF-8, not UTF-16 or DER");
+    if (text.contains("-----END") && !END_LINE.matcher(text).find()) {
+      throw new IOException(file + " is damaged: its line breaks are missing");
+    }
+    if (BASE64.matcher(text).matches()) throw new IOException(file + " is in base64, so decode it with base64 -d");
     return text;
   }
 

@@ -151,10 +151,14 @@ TEST_F(Backup, Recover_RestoresTheDataOfOneSurvivingDisk) {
   for (int i = 0; i < 30; ++i) {
     ASSERT_EQ(old.ctl({"put", "k/" + std::to_string(i), std::to_string(i)}).exit_code, 0);
   }
+  // The next checkpoint is then 10 s away, so the last write is only in the log.
+  old.kill(1);
+  old.start(1);
+  old.wait_until_serving();
+  ASSERT_EQ(old.ctl({"put", "k/last", "30"}).exit_code, 0);
   const std::set<std::string> expected = keys_of(old);
-  // Wait until this member has every write, at least in its log.
   ASSERT_TRUE(eventually([&] {
-    return old.ctl({"--endpoints", old.endpoint(1), "get", "k/29", "--stale"}).out == "29\n";
+    return old.ctl({"--endpoints", old.endpoint(1), "get", "k/last", "--stale"}).out == "30\n";
   }));
   const std::vector<std::string> recover = {"snapshot", "recover", path("backup"), "--data-dir",
                                             old.data_directory(1)};

@@ -493,6 +493,14 @@ class Recover(Case):
         damage(self.database, b"user root")
         self.assertIn("dropped: ACCESS CONTROL", self.recover("--salvage").stderr)
 
+    def test_lost_revocation_is_reported(self):
+        self.start_restored()
+        self.ctl("user", "add", "web", "--no-password")
+        self.ctl("user", "revoke-logins", "web")
+        self.member.stop()
+        damage(self.database, b"revoked web")
+        self.assertIn("revocations of logins", self.recover("--salvage").stderr)
+
     def test_members_wait_for_first_admin_after_the_last_administrator_is_lost(self):
         self.start_restored()
         password = self.cluster.directory / "password"

@@ -70,11 +70,11 @@ class Leaks(Secured):
         (self.folder / "keys").write_text(json.dumps({"keys": [signer.public]}))
         (self.folder / "password").write_text("the thief's own")
         for line in ["user add mallory --role admin --new-password-file password", "user restore-logins backup",
-                     "user passwd root --new-password-file password", "user passwd billing --new-password-file password",
+                     *(f"user passwd {user} --new-password-file password" for user in ("root", "billing")),
                      f"auth trust {ISSUER} keys --audience {AUDIENCE}", f"user bind billing {ISSUER}#app"]:
             self.assertEqual((done := thief.run("coordctl", *line.split())).returncode, 0, done.stderr)
-        for made in (thief, earlier, Credential(self, user="billing", password=signer.token()),
-                     *(Credential(self, user=user, password="the thief's own") for user in ("mallory", "root", "billing"))):
+        passwords = [Credential(self, user=user, password="the thief's own") for user in ("mallory", "root", "billing")]
+        for made in thief, earlier, Credential(self, user="billing", password=signer.token()), *passwords:
             self.use(made)
         self.take_a_lock_for_a_year(thief)
 

@@ -127,9 +127,9 @@ class Credential:
         return False
 
     def works(self):
-        """The protocols in which it can read, on new connections. Needs etcdctl."""
-        worked = {"native": self.run("coordctl", "--timeout=10s", "get", "", "--prefix").returncode == 0,
-                  "etcd": self.run("etcdctl", "--dial-timeout=10s", "--command-timeout=10s", "get", "k").returncode == 0,
+        """The protocols in which it is served, on new connections. Needs etcdctl."""
+        worked = {"native": self.run("coordctl", "--timeout=10s", "put", "k", "v").returncode == 0,
+                  "etcd": not self.run("etcdctl", "--dial-timeout=5s", "--command-timeout=5s", "get", "k").returncode,
                   "http": self.reads_by_http(), "zookeeper": writes_a_node(self.tree)}
         return {protocol for protocol, ok in worked.items() if ok}
 

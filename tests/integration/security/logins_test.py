@@ -30,7 +30,8 @@ class Revocations(Secured):
         good = Credential(self, "billing.pem")
         links = [(each, each.link(member)) for member in self.cluster.members for each in (leaked, good)]
         self.assertEqual({each.get(link) for each, link in links}, {200})
-        self.assertEqual([(each["fingerprint"], each["connections"], each["hosts"]) for each in self.logins()["logins"]],
+        listed = self.logins()["logins"]
+        self.assertEqual([(each["fingerprint"], each["connections"], each["hosts"]) for each in listed],
                          [(self.fingerprint(file), 3, ["127.0.0.1"]) for file in ("leaked.pem", "billing.pem")])
         self.assertIn("belongs to", self.ctl("user revoke-logins billing --keep root.pem", 2))
         self.ctl("user revoke-logins billing --keep billing.pem")
@@ -104,11 +105,20 @@ class Revocations(Secured):
         self.expect(named=False, bound=True)
 
     def test_Revocation_OutlastsARestart_AndARestoreOfALaterBackup(self):
+        self.outlast_a_restore(lambda: self.ctl("snapshot save later.backup"))
+
+    @slow
+    def test_Revocation_OutlastsARestoreOfEtcdsSnapshot(self):
+        if not shutil.which("etcdctl"):
+            skip("etcdctl is not installed")
+        self.outlast_a_restore(lambda: Credential(self, "root.pem").run("etcdctl", "snapshot", "save", "later.backup"))
+
+    def outlast_a_restore(self, save):
         self.start()
         self.ctl("user add former --role billing --login former.pem")
         self.ctl("user remove former")
         self.ctl("user revoke-logins billing")
-        self.ctl("snapshot save later.backup")
+        save()
         self.member.kill()
         self.cluster.start()
         self.expect(billing=False, root=True)
@@ -197,8 +207,8 @@ class Revocations(Secured):
         self.addCleanup(done.set)
         eventually("the reader runs", lambda: statuses)
         self.ctl("cert issue . --renew --user billing")
-        self.assertIn(self.fingerprint("billing.pem"), (shown := self.logins("billing --reconnect"))["logins"][0].values())
-        self.assertEqual((len(shown["logins"]), set(statuses), holder.poll()), (1, {200}, None))
+        shown = [each["fingerprint"] for each in self.logins("billing --reconnect")["logins"]]
+        self.assertEqual((shown, set(statuses), holder.poll()), ([self.fingerprint("billing.pem")], {200}, None))
         self.assertEqual((user.get(idle), writes_a_node(lambda: tree)), (None, False))
 
     @slow

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -99,6 +100,19 @@ TEST_F(Revocation, LaggingMember_PassesRenewalsOn_ForTheLeaderToDecide) {
   for (TestClient* client : {&worker_, &without_token}) {
     EXPECT_THAT(client->renew_all({7}), ElementsAre("unauthenticated"));
   }
+}
+
+TEST_F(Revocation, LaggingMember_ForwardsTheCertificate_ForTheLeaderToRefuse) {
+  const auto file = std::make_shared<LoginCertificate>(std::string(32, 'a'));
+  TestClient thief(cluster_, follower_,
+                   {.address = "client:1", .certificate_name = "worker", .certificate = file});
+  ASSERT_EQ(thief.log_in(), "ok");
+  ASSERT_EQ(thief.write(commands::grant(7, {.ttl_ms = 60'000})), "ok");
+  follower_.api().fitness.shut_down();
+  follower_.lags = true;
+  ASSERT_EQ(root_.change([](auto out) { out.initRevokeLogins().setUser("worker"); }), "ok");
+  EXPECT_EQ(thief.write(commands::put("app/a", "1")), "unauthenticated");
+  EXPECT_THAT(thief.renew_all({7}), ElementsAre("unauthenticated"));
 }
 
 TEST_F(Revocation, Client_CannotRenewInTheNameOfAnother) {

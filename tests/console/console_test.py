@@ -417,7 +417,7 @@ class LoginTest(ConsoleTest):
         browser.find("li", "deny write exactly config/payments/frozen")
         browser.inspect("access")
         browser.click("alice", "td a")
-        browser.find("main", "No client is connected")
+        browser.find("main", "No certificate of this user")
         browser.inspect("logins")
 
         def renewed_twice():

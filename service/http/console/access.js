@@ -129,10 +129,10 @@ function loginsOf(user, signal) {
     update(
       body,
       missingNotice(missing),
-      cut_off && h("p", "", "Login files from before ", timestamp(cut_off), " are revoked, unless they are kept."),
+      cut_off && h("p", "", "Files from before ", timestamp(cut_off), " are revoked, unless kept."),
       rows.length > 0
         ? table(rows, (row) => `${row.fingerprint} ${row.identity}`, kLoginColumns)
-        : empty("No client is connected with a certificate of this user"),
+        : empty("No certificate of this user is connected"),
       more && muted(`Only the first ${count(rows.length)} are shown.`),
     );
   };

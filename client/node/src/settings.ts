@@ -83,8 +83,9 @@ function readTls(options: ClientOptions, env: Variables) {
   }
   const pair = inCode ? [options.certFile, options.keyFile]
     : [env.COORDCTL_TLS_CERT || login, env.COORDCTL_TLS_KEY || login];
-  const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || login);
-  const cert = pathIn("certFile or COORDCTL_TLS_CERT", pair[0]), key = pathIn("keyFile or COORDCTL_TLS_KEY", pair[1]);
+  const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || login, "tls");
+  const cert = pathIn("certFile or COORDCTL_TLS_CERT", pair[0], "tls");
+  const key = pathIn("keyFile or COORDCTL_TLS_KEY", pair[1], "tls");
   if (!cert !== !key) throw invalid("a client certificate and its key go together");
   return options.tls || switchIn("COORDCTL_TLS", env) || ca || cert ? { ca, cert, key } : undefined;
 }
@@ -115,14 +116,14 @@ function readCredentials(options: ClientOptions, env: Variables) {
 }
 
 /** Returns an absolute path, because the program may change its directory. Later errors may show it. */
-function pathIn(setting: string, value?: string): string | undefined {
+function pathIn(setting: string, value?: string, code = "invalidArgument"): string | undefined {
   if (!value) return undefined;
   // Node's own error would show the start of a Buffer, as from readFileSync.
   if (typeof value === "string") {
     const folder = dirname(value), hasFolder = !/^[./]$/.test(folder) && existsSync(folder);
     if (hasFolder || existsSync(value) || /\.(pem|crt|key)$/.test(value)) return resolve(value);
   }
-  throw invalid(`${setting} must be the path of a file that exists, and not its content`);
+  throw new CoordError(code, `${setting} must be the path of a file that exists, and not its content`);
 }
 
 function trimLine(text = ""): string {

@@ -197,7 +197,7 @@ public final class Settings {
         || folder != null && !folder.getPath().matches("[./]") && folder.exists()) {
       return;
     }
-    throw new CoordException("invalidArgument",
+    throw new CoordException(setting.contains("TLS_") ? "tls" : "invalidArgument",
         setting + " must be the path of a file that exists, and not its content");
   }
 

@@ -188,6 +188,11 @@ class Init(OperatorFolder):
             self.assertEqual(self.out("stat -c '%u:%g %a' root.pem"), after)
             self.assertEqual(f"belonged to {before}" in notes, not after.startswith(before), notes)
 
+    def test_after_takes_a_time_that_is_years_ahead(self):
+        self.out("coordctl init n1=a; coordctl cert issue . --renew --user root --after 2100-01-01T00:00:00.250Z")
+        self.assertIn(f"{4102444800251:012X}", self.out("openssl x509 -noout -serial -in root.pem"))
+        self.refused("coordctl cert issue . --renew --user root --after soon", "must be a time")
+
     def test_issue_refuses_the_file_of_another_user_or_cluster(self):
         self.out("coordctl init n1=a; mkdir other; cd other; coordctl init n1=b")
         self.refused("coordctl cert issue . --user root --login root.pem", "root.pem exists")

@@ -61,6 +61,7 @@ func New(config Config) (*Client, error) {
 	c.background, c.stopBackground = context.WithCancel(context.Background())
 	c.dialer = &dialer{client: c, lookUp: net.DefaultResolver.LookupHost, settings: settings, hosts: map[string]*host{}}
 	c.directory = newDirectory(c, endpoints)
+	c.directory.endpointsFile = config.endpointsFile
 	if config.Stay {
 		shuffle(c.directory.targets)
 		c.directory.home = c.directory.targets[0]

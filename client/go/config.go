@@ -23,7 +23,7 @@ type Config struct {
 	// gives only the endpoints.
 	Login string
 	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else those
-	// of the login file. Without such a file, 127.0.0.1:4701.
+	// of the login file, which are read again after a failure. Without such a file, 127.0.0.1:4701.
 	Endpoints string
 	// Keeps the client at Endpoints, where it prefers one that it draws at random. It then discovers
 	// no other member, and does not move to the leader. If false: COORDCTL_STAY.
@@ -54,6 +54,8 @@ type Config struct {
 	// blocks, they go on, and lines may be dropped. Any call logs there, once in 10 s for the client, that
 	// it retries after a proxy's page that is no sign of an outage. The default is the standard logger.
 	ErrorLog *log.Logger
+
+	endpointsFile string // the login file, if Endpoints came from it
 }
 
 const byteOrderMark = "\ufeff"
@@ -62,9 +64,13 @@ var (
 	listItem = regexp.MustCompile(`[^,;\s]+`)
 	endpoint = regexp.MustCompile(`^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$`)
 	days     = regexp.MustCompile(`[\d.]+d`) // a unit that package time lacks
+	// DNS's limit on a label keeps a token or a line of a key from being looked up, and shown.
+	longLabel = regexp.MustCompile(`[^.:]{64}`)
+	noUser    = regexp.MustCompile(`(?s)^coord_.{64}|-----|.{129}`)
 )
 
-// complete fills in what is unset, checks the result, and returns the endpoints.
+// complete fills in what is unset, checks the result, and returns the endpoints. Its errors show no
+// value that may be a secret in the wrong setting: client/holders.md has the rule.
 func (c *Config) complete() ([]string, error) {
 	if !c.IgnoreEnvironment {
 		if err := c.readEnvironment(); err != nil {
@@ -97,6 +103,8 @@ func (c *Config) complete() ([]string, error) {
 		return nil, newError(ErrInvalidArgument, "Timeout and TTL need a unit, as in 10 * time.Second")
 	case (c.CertFile == "") != (c.KeyFile == ""):
 		return nil, newError(ErrInvalidArgument, "a client certificate and its key go together")
+	case noUser.MatchString(c.User):
+		return nil, newError(ErrInvalidArgument, "the user's name looks like a key or a token")
 	case c.User == "" && c.Password != "":
 		return nil, newError(ErrInvalidArgument, "there is a password but no user")
 	case c.User != "" && c.Password == "" && c.Token == "":
@@ -104,7 +112,11 @@ func (c *Config) complete() ([]string, error) {
 	case strings.IndexFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) >= 0:
 		return nil, newError(ErrInvalidArgument, "the token is not one line of ASCII: see coordctl login")
 	}
-	for _, file := range []*string{&c.CAFile, &c.CertFile, &c.KeyFile} {
+	settings := [...]string{"CAFile (COORDCTL_TLS_CA)", "CertFile (COORDCTL_TLS_CERT)", "KeyFile (COORDCTL_TLS_KEY)"}
+	for i, file := range []*string{&c.CAFile, &c.CertFile, &c.KeyFile} {
+		if err := checkIsPath("Config."+settings[i], *file); err != nil {
+			return nil, err
+		}
 		if absolute, err := filepath.Abs(*file); err == nil && *file != "" {
 			*file = absolute // the program may change its directory
 		}
@@ -112,14 +124,25 @@ func (c *Config) complete() ([]string, error) {
 	if _, err := c.loadTLS(); err != nil {
 		return nil, err
 	}
-	return parseEndpoints(c.Endpoints)
+	return parseEndpoints(c.Endpoints, "Config.Endpoints")
+}
+
+// checkIsPath fails unless the value is empty or evidently a path.
+func checkIsPath(setting, value string) error {
+	folder, _ := filepath.Split(value)
+	_, missing := os.Stat(value)
+	_, lacksFolder := os.Stat(strings.TrimRight(folder, "/"))
+	if value == "" || missing == nil || lacksFolder == nil || contains([]string{".pem", ".crt", ".key"}, filepath.Ext(value)) {
+		return nil
+	}
+	return newError(ErrInvalidArgument, "%s must be the path of a file that exists, and not its content", setting)
 }
 
 func (c *Config) readEnvironment() error {
 	if text := variable("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
 		var err error
 		if c.Timeout, err = time.ParseDuration(days.ReplaceAllStringFunc(text, inHours)); err != nil || c.Timeout < 0 {
-			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m, not %q", text)
+			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m")
 		}
 	}
 	if !c.Stay {
@@ -133,8 +156,8 @@ func (c *Config) readEnvironment() error {
 	}
 	if c.Endpoints == "" {
 		c.Endpoints = variable("COORDCTL_ENDPOINTS")
-		if _, err := parseEndpoints(c.Endpoints); err != nil && c.Endpoints != "" {
-			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
+		if _, err := parseEndpoints(c.Endpoints, "COORDCTL_ENDPOINTS"); err != nil && c.Endpoints != "" {
+			return err
 		}
 	}
 	loginFile, takesTLS := variable("COORDCTL_LOGIN"), c.TLS == nil
@@ -166,13 +189,13 @@ func (c *Config) readEnvironment() error {
 func variable(name string) string { return trimLine(os.Getenv(name)) }
 
 func readSwitch(name string) (bool, error) {
-	switch text := variable(name); strings.ToLower(text) {
+	switch strings.ToLower(variable(name)) {
 	case "true", "1", "yes", "on":
 		return true, nil
 	case "false", "0", "no", "off", "":
 		return false, nil
 	default:
-		return false, newError(ErrInvalidArgument, "%s must be true or false, not %q", name, text)
+		return false, newError(ErrInvalidArgument, "%s must be true or false", name)
 	}
 }
 
@@ -194,7 +217,7 @@ func (c *Config) readCredentials() (err error) {
 		}
 	}
 	c.Password = password
-	if file != "" {
+	if err = checkIsPath("COORDCTL_PASSWORD_FILE", file); err == nil && file != "" {
 		c.Password, err = readPasswordFile(file)
 	}
 	return err
@@ -247,26 +270,29 @@ func readText(path string) (string, error) {
 	return strings.TrimPrefix(string(content), byteOrderMark), err
 }
 
-func parseEndpoints(list string) ([]string, error) {
+func parseEndpoints(list, source string) ([]string, error) {
 	var endpoints []string
-	for _, text := range listItem.FindAllString(list, -1) {
+	for i, text := range listItem.FindAllString(list, -1) {
 		if strings.Contains(text, "://") {
-			return nil, newError(ErrInvalidArgument, "%q is a URL: write HOST:PORT, and set TLS apart", text)
+			return nil, newError(ErrInvalidArgument, "endpoint %d of %s is a URL: write HOST:PORT, and set TLS apart", i+1, source)
 		}
 		parts := endpoint.FindStringSubmatch(text)
-		if parts == nil {
-			return nil, newError(ErrInvalidArgument, "%q is not HOST:PORT", text)
-		} else if parts[2] == "" {
+		isValid := parts != nil && !longLabel.MatchString(text)
+		if isValid && parts[2] == "" {
 			text += ":4701"
-		} else if port, err := strconv.ParseUint(parts[2], 10, 16); err != nil || port == 0 {
-			return nil, newError(ErrInvalidArgument, "%q is not HOST:PORT", text)
+		} else if isValid {
+			port, err := strconv.ParseUint(parts[2], 10, 16)
+			isValid = err == nil && port != 0
+		}
+		if !isValid {
+			return nil, newError(ErrInvalidArgument, "endpoint %d of %s is not HOST:PORT", i+1, source)
 		}
 		if !contains(endpoints, text) {
 			endpoints = append(endpoints, text)
 		}
 	}
 	if len(endpoints) == 0 {
-		return nil, newError(ErrInvalidArgument, "no endpoint is given")
+		return nil, newError(ErrInvalidArgument, "no endpoint is given in %s", source)
 	}
 	return endpoints, nil
 }

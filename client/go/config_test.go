@@ -14,7 +14,7 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 	}{
 		{Config{}, "", "[127.0.0.1:4701] 5s tls=false //"},
 		{Config{}, "ENDPOINTS= a, b:1,,[::1] c;a:4701\r\n|TIMEOUT=1d.5m2s|TLS=Yes", "[a:4701 b:1 [::1]:4701 c:4701] 24h0m32s tls=true"},
-		{Config{}, "ENDPOINTS=http://a:1", `COORDCTL_ENDPOINTS: "http://a:1" is a URL`},
+		{Config{}, "ENDPOINTS=http://a:1", "endpoint 1 of COORDCTL_ENDPOINTS is a URL"},
 		{Config{}, "ENDPOINTS=::1:4701", "is not HOST:PORT"},
 		{Config{}, "ENDPOINTS=a:65536", "is not HOST:PORT"},
 		{Config{}, "TIMEOUT=5", "COORDCTL_TIMEOUT must be"},

@@ -7,6 +7,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"math"
@@ -24,7 +25,8 @@ type connection struct {
 	client *Client
 	target *target
 
-	socket   net.Conn // nil after a failure, and after "Connection: close"
+	socket   net.Conn    // nil after a failure, and after "Connection: close"
+	settings *tls.Config // the socket's are at least as new
 	reader   *bufio.Reader
 	room     *io.LimitedReader // between the two; net/http does not limit a head
 	readable chan error        // gets a value when a response begins or the socket fails
@@ -39,6 +41,7 @@ type connection struct {
 
 func (link *connection) open(ctx context.Context) (err *Error) {
 	if link.socket == nil {
+		link.settings = link.client.dialer.currentTLS()
 		if link.socket, err = link.client.dialer.dial(ctx, link.target.address); err == nil {
 			link.room = &io.LimitedReader{R: link.socket}
 			link.reader, link.readable = bufio.NewReader(link.room), make(chan error, 1)
@@ -131,7 +134,15 @@ func (link *connection) finish(response *http.Response) ([]byte, *Error) {
 	} else if isFromMember(response) && (limited.N == 0 || (isJSON && isTooLarge(body))) {
 		return nil, tooLargeError(link.target.address).inDoubt()
 	}
-	return body, refusalIn(link.target.address, response, body)
+	refusal := refusalIn(link.target.address, response, body)
+	if c := link.client; refusal != nil && refusal.Code == ErrUnauthenticated && c.config.byCertificate() {
+		if current := c.dialer.currentTLS(); current != link.settings { // a new connection has another certificate
+			link.close()
+			c.directory.closeOutdated(current)
+			refusal.transient = true
+		}
+	}
+	return body, refusal
 }
 
 // greet asks for the member list, which shows that the member is alive, accepts this client, and

@@ -62,7 +62,7 @@ func (d *dialer) dialAt(ctx context.Context, address string, addresses []string)
 	if err != nil {
 		return nil, networkError(ErrUnreachable, address, err)
 	}
-	settings := d.currentTLS()
+	settings := d.currentTLS().Clone()
 	if settings == nil {
 		return socket, nil
 	}
@@ -81,6 +81,7 @@ func (d *dialer) dialAt(ctx context.Context, address string, addresses []string)
 	return nil, newError(ErrTLS, "%s: %v", address, err)
 }
 
+// currentTLS returns the same object until the files change.
 func (d *dialer) currentTLS() *tls.Config {
 	config, contents := d.client.config, [3]string{}
 	for i, file := range [...]string{config.CAFile, config.CertFile, config.KeyFile} {
@@ -94,7 +95,7 @@ func (d *dialer) currentTLS() *tls.Config {
 			d.settings, d.parsed = settings, contents
 		}
 	}
-	return d.settings.Clone()
+	return d.settings
 }
 
 func (d *dialer) resolve(ctx context.Context, name string) ([]string, error) {

@@ -7,6 +7,7 @@ package coord
 
 import (
 	"context"
+	"crypto/tls"
 	"net/http"
 	"strings"
 	"sync"
@@ -48,13 +49,14 @@ type directory struct {
 	foreignSince, foreignAt time.Duration
 
 	standby
+	follower
 }
 
 // A target is what is known of one address, under the directory's mutex.
 type target struct {
 	address  string
 	seen     *view  // by the last successful probe
-	isMember bool   // a member has responded there
+	isMember bool   // the last member that responded there was not another cluster's
 	draining bool   // by the last response: its connections will soon be closed
 	err      *Error // of the last attempt or probe
 	refusals int    // errors in a row that are not transient
@@ -151,11 +153,15 @@ func (d *directory) noteResponse(link *connection, response *http.Response) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := link.target
-	if t.askedAt, t.isMember = 0, t.isMember || isFromMember(response); !d.isBalanced(t) {
+	if isFromMember(response) {
+		t.isMember = d.origin == nil || response.Header.Get(clusterHeader) == d.origin.Cluster
+	}
+	if t.askedAt = 0; !d.isBalanced(t) {
 		link.awaitedUntil = forever // the member is only slow, and another connection would not help
 	}
 	if d.origin != nil && response.Header.Get(clusterHeader) == d.origin.Cluster {
 		d.foreignAt = 0
+		d.noteMembers(response.Header.Get("Coord-Members"))
 	}
 	t.draining = response.Header.Get("Coord-Draining") != ""
 	if t.draining && !isTransient(response.StatusCode) { // which is for fail
@@ -180,8 +186,16 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 		t.note(err)
 		t.failedAt, d.roams = uptime(), true
 		d.noteTrouble()
+		d.rereadEndpoints()
 	}
 	return err.transient || !(d.noteForeign(err) || d.allRefuse())
+}
+
+// closeOutdated closes the idle connections that were made with other TLS settings.
+func (d *directory) closeOutdated(current *tls.Config) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.closeIdle(func(link *connection) bool { return link.settings != current })
 }
 
 func (d *directory) known() *view {
@@ -265,6 +279,7 @@ func (d *directory) destination(v *contest) *target {
 		}
 	}
 	if d.chosen.err != nil || v.isAt(d.chosen) { // so all have failed that can be chosen
+		d.rereadEndpoints()
 		d.survey(func(t *target) bool {
 			return t != d.chosen && (t.seen == nil || t.isSilent()) && (t.open == 0 || len(t.idle) > 0)
 		})
@@ -293,9 +308,10 @@ func (d *directory) put(link *connection, failure *Error) {
 }
 
 // condemns reports whether a failure will recur on its connection, which has a fixed peer and certificate.
+// A certificate from a file keeps its connection until the file changes: see finish.
 func (d *directory) condemns(failure *Error) bool {
-	byCertificate := d.client.config.Password == "" && d.client.config.Token == ""
-	return failure.Code == ErrWrongCluster || (failure.Code == ErrUnauthenticated && byCertificate)
+	config := d.client.config
+	return failure.Code == ErrWrongCluster || (failure.Code == ErrUnauthenticated && config.byCertificate() && config.CertFile == "")
 }
 
 func (d *directory) signal() {

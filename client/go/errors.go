@@ -23,7 +23,7 @@ type Error struct {
 	unwelcome  bool          // the address refuses this client, whatever it asks
 	stranger   bool          // the response was not a member's
 	loss       *Error        // of a hold in the call's context, which has ended the call
-	retryAfter time.Duration // as the member asks
+	retryAfter time.Duration // as the member asks, or while it keeps refusing the certificate
 }
 
 func (e *Error) Error() string {

@@ -9,14 +9,19 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
+
+const refusedPauseMax = 5 * time.Second
 
 type login struct {
 	client *Client
 	file   string // has the password; may be empty
 	// A file with "CURRENT ORIGINAL", in which coordctl replaces the token of its command; may be empty.
 	tokenUpdates string
+	// By uptime, the first refusal of the certificate since a request was served; 0 if there is none.
+	certificateRefusedAt atomic.Int64
 
 	mu       sync.Mutex
 	password string
@@ -72,10 +77,22 @@ func (l *login) forget(token string) bool {
 
 // mayRecover reports whether a file can replace refused credentials.
 func (l *login) mayRecover() bool {
-	if l.client.config.Password == "" {
+	if config := l.client.config; config.byCertificate() {
+		return config.CertFile != "" || config.TLS.GetClientCertificate != nil
+	} else if config.Password == "" {
 		return l.tokenUpdates != ""
 	}
 	return l.file != ""
+}
+
+// pauseAfterRefusal returns a quarter of the time for which the certificate has been refused.
+func (l *login) pauseAfterRefusal(r *request) time.Duration {
+	l.certificateRefusedAt.CompareAndSwap(0, int64(uptime()))
+	longest := refusedPauseMax
+	if r.renews && r.timers != nil {
+		longest = r.timers.rivalAfter
+	}
+	return clamp((uptime()-time.Duration(l.certificateRefusedAt.Load()))/4, 0, longest)
 }
 
 // refused returns the last refusal during its pause, unless the file has another password by now.

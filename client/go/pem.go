@@ -8,16 +8,32 @@ import (
 	"encoding/asn1"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 )
 
-var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
+var (
+	indentation = regexp.MustCompile(`(?m)^[ \t]+`)
+	onlyBase64  = regexp.MustCompile(`^[A-Za-z0-9+/=\s]{64,}$`)
+	joints      = strings.NewReplacer(byteOrderMark, "\n", "----------BEGIN", "-----\n-----BEGIN")
+)
 
-// readPEM removes the indentation of text from YAML, and the byte order marks of joined files.
+// readPEM removes the indentation of text from YAML, and the byte order marks and missing line ends of
+// joined files.
 func readPEM(path string) ([]byte, error) {
 	text, err := readText(path)
-	return []byte(indentation.ReplaceAllString(strings.ReplaceAll(text, byteOrderMark, "\n"), "")), err
+	text = indentation.ReplaceAllString(joints.Replace(text), "")
+	switch {
+	case err != nil:
+	case onlyBase64.MatchString(strings.TrimSpace(text)):
+		err = fmt.Errorf("%s is in base64, so decode it with base64 -d", path)
+	case strings.Contains(text, "-----END") && !strings.Contains(text, "\n-----END"):
+		err = fmt.Errorf("%s: its line breaks are missing", path)
+	case strings.Count(text, "-----BEGIN") > strings.Count(text, "-----END"):
+		err = fmt.Errorf("%s is cut off: a block in PEM format has no end", path)
+	}
+	return []byte(text), err
 }
 
 // readBlocks returns those whose type has the suffix.

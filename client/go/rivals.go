@@ -234,6 +234,10 @@ func (a *attempt) receive(link *connection) ([]byte, *Error) {
 func (c *Client) judge(a *attempt, token string) *Error {
 	switch err := a.err; {
 	case err != nil && err.Code == ErrOverloaded:
+	case err != nil && err.Code == ErrUnauthenticated && c.config.byCertificate():
+		if !err.transient {
+			err.retryAfter = c.login.pauseAfterRefusal(&a.request)
+		}
 	case err != nil && err.Code == ErrUnauthenticated:
 		err.transient = c.login.forget(token)
 	case err != nil && (err.unwelcome || err.Code == ErrTLS || err.Code == ErrWrongCluster):
@@ -241,6 +245,7 @@ func (c *Client) judge(a *attempt, token string) *Error {
 	case err != nil && err.isLocal():
 		c.directory.fail(a.target, a.sent, err)
 	default:
+		c.login.certificateRefusedAt.Store(0)
 		c.directory.succeed(a.target)
 		return nil
 	}

@@ -169,6 +169,7 @@ func (t *target) pause() {
 func (d *directory) recordFailure(t *target, err *Error, timedOut bool) {
 	t.note(err)
 	t.pause()
+	d.rereadEndpoints()
 	if t.nextProbe += err.retryAfter; err.Code != ErrOverloaded {
 		t.failedAt = uptime()
 	}
@@ -209,15 +210,19 @@ func (d *directory) decideCluster() {
 			views = append(views, t.seen)
 		}
 	}
-	grace := firstSurveyGrace
-	if 2*len(views) > len(d.targets) {
-		grace = surveyGrace
-	}
-	awaited := d.count(func(t *target) bool { return t.seen == nil && (t.err == nil || t.askedAt != 0) })
-	if len(views) == 0 || (awaited > 0 && uptime()-d.firstViewAt < grace) {
+	if len(views) == 0 {
 		return
 	}
 	main, err := mainView(views)
+	grace := firstSurveyGrace
+	// No client with the same endpoints can choose another cluster than their majority's.
+	if 2*d.count(func(t *target) bool { return t.seen != nil && t.seen.Cluster == main.Cluster }) > len(d.targets) {
+		grace, err = surveyGrace, nil
+	}
+	awaited := d.count(func(t *target) bool { return t.seen == nil && (t.err == nil || t.askedAt != 0) })
+	if awaited > 0 && uptime()-d.firstViewAt < grace {
+		return
+	}
 	for _, t := range d.targets {
 		if t.seen != nil && (err != nil || t.seen.Cluster != main.Cluster) {
 			t.seen = nil
@@ -314,7 +319,7 @@ func mainView(views []*view) (*view, *Error) {
 	}
 	for _, each := range views {
 		if each.Cluster != main.Cluster && main.membersAt(each.address) == 0 {
-			return nil, foreignError(each, main)
+			return main, foreignError(each, main)
 		}
 	}
 	return main, nil

@@ -110,7 +110,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 			return 0, s.check()
 		case err == nil:
 			w.queued = true
-		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, repeatPause):
+		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, repeatPause+clamp(err.retryAfter, 0, w.left())):
 			// Like a holder, it keeps trying while its session lasts.
 		case err.Code == errLockCancelled:
 		case reads && ctx.Err() == nil && !w.client.mayPass(err):

@@ -103,15 +103,15 @@ func (w *Watcher) open(ctx context.Context) *Error {
 	return nil
 }
 
-// reopen outlasts a refused login for Config.Timeout, because the successor of a signed token may
-// reach its file a little late.
+// reopen outlasts a refused login for Config.Timeout, because the successor of a signed token or a
+// certificate may reach its file a little late.
 func (w *Watcher) reopen() *Error {
 	err := w.open(w.ctx)
 	for began := time.Now(); err != nil && err.Code == ErrUnauthenticated; err = w.open(w.ctx) {
 		if w.oneStream || !w.client.mayPass(err) || time.Since(began) > w.client.config.Timeout {
 			break
 		}
-		sleep(w.ctx, repeatPause)
+		sleep(w.ctx, repeatPause+err.retryAfter)
 	}
 	return err
 }

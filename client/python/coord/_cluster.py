@@ -272,6 +272,7 @@ class Cluster:
         if not self._maintaining:
             self._maintaining = True
             spawn(self._directory.review_periodically())
+            spawn(self._directory.follow_members())
             spawn(self._renew_token())
         attempt.connection = await endpoint.take(attempt.patience, call.use, urgent=call.eager or call.tries > 1)
         attempt.endpoint = self.pool.endpoint(attempt.connection.address)

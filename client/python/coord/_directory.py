@@ -5,6 +5,7 @@ The client stays connected to a second member, which then takes over, so a fleet
 failover. Moving to the leader and replacing the second are left to a review, which each client holds at a random time.
 
 A client that stays discovers no endpoints. One of the configured ones, its home, takes the leader's place.
+Endpoints that came from a login file are read again after a failure.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from ._errors import PATH_FAILURES, TRANSIENT, Error, make_error
 from ._http import Request, Response
 from ._log import log
 from ._pool import STALL, Endpoint, Pool, Use
-from ._settings import Settings
+from ._settings import Settings, read_endpoints_line
 from ._tasks import SingleFlight, first_success, now, spawn
 from ._threads import Signal
 from ._values import Json
@@ -26,6 +27,8 @@ _REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies c
 _REVIEW_PATIENCE = 6.0  # for one visit, which may be slow because a fleet is connecting
 _LOSS_CHECK_INTERVAL = 2.0
 _REVIEW_AFTER_LOSS = 3.0, 20.0
+_FETCH_AFTER_CHANGE = 0.1, 2.0  # a whole fleet sees a new membership at the same time
+_REREAD_INTERVAL = 1.0
 _FOREIGN_MAX = 30.0  # for how long only other clusters may respond before the silent addresses no longer count
 
 
@@ -41,6 +44,7 @@ class Directory:
         self._foreign_since: float | None = None  # another cluster has responded, and no member of this one
         self.foreign = Error("wrongCluster", "")  # the latest response of another cluster
         self.replaced = Signal()  # set by each such response that shows this cluster to be gone
+        self._reread_at = 0.0
         self._elect_once = SingleFlight(lambda: self._elect_cluster({}))
 
     async def choose(self) -> Endpoint:
@@ -61,6 +65,10 @@ class Directory:
         """Without an error, it is silent."""
         self._failures[endpoint] = error or self._failures.get(endpoint) or endpoint.silence()
         self._order.sort(key=lambda each: each is endpoint)
+        if self._settings.endpoints_file and now() >= self._reread_at:
+            self._reread_at = now() + _REREAD_INTERVAL
+            with contextlib.suppress(Error):  # the file is being replaced
+                self._reconfigure(read_endpoints_line(self._settings.endpoints_file))
 
     def served(self, endpoint: Endpoint) -> None:
         self._failures.pop(endpoint, None)
@@ -114,6 +122,12 @@ class Directory:
             raise result
         return result
 
+    async def follow_members(self) -> None:
+        while not self._home and await self._pool.members_changed.wait():
+            await asyncio.sleep(random.uniform(*_FETCH_AFTER_CHANGE))
+            self._pool.members_changed.clear()
+            await self._visit_together([await self.choose()])
+
     async def review_periodically(self) -> None:
         interval = 1.0  # short at first, because the members of a new cluster publish their endpoints late
         while True:
@@ -156,9 +170,9 @@ class Directory:
         `mixed` has the names with addresses in several clusters, and those clusters. Such a name votes for none.
         """
         def clusters() -> dict[str, str]:
+            addresses = {each.address for each in self._configured}
             listed = {address: each.view["cluster"] for each in filter(self._is_fit, self._configured)
-                      if {member["endpoint"] for member in each.view["members"]} == set(self._settings.endpoints)
-                      for address in self._settings.endpoints}
+                      if {member["endpoint"] for member in each.view["members"]} == addresses for address in addresses}
             seen = {each.address: each.view["cluster"] for each in filter(self._is_usable, self._configured)}
             return listed | seen | mixed
 
@@ -235,8 +249,20 @@ class Directory:
                       if address and {member} not in reached]
         for endpoint in set(discovered) - set(self._order):  # DNS may be down when the member is needed
             spawn(self._pool.network.resolve(endpoint.address))
-        wanted = {self._pool.current, *self._configured, *discovered}
-        order = dict.fromkeys(each for each in [*self._order, *_shuffled(discovered)] if each in wanted)
+        self._arrange([*filter(None, [self._pool.current]), *self._configured, *discovered])
+
+    def _reconfigure(self, addresses: list[str]) -> None:
+        """An address that has left the login file stays until it fails while a listed one serves."""
+        given = list(map(self._pool.endpoint, addresses))
+        gone = (self._failures.keys() & self._configured) - set(given) if any(map(self._is_usable, given)) else set()
+        if gone or not set(given) <= set(self._configured):
+            self._configured = [each for each in dict.fromkeys(self._configured + given) if each not in gone]
+            self._arrange([each for each in self._order + given if each not in gone])
+            if self._home in gone:
+                self._home = _shuffled(given)[0]
+
+    def _arrange(self, wanted: list[Endpoint]) -> None:
+        order = dict.fromkeys(each for each in [*self._order, *_shuffled(wanted)] if each in wanted)
         self._order = sorted(order, key=lambda each: each in self._failures)
 
     def _use(self, endpoint: Endpoint) -> Endpoint:

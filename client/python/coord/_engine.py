@@ -204,7 +204,8 @@ class BaseClient:
         `login` is the path of a login file. With it, the variables for endpoints, TLS and credentials are ignored.
         """
         file = _settings.read_login(login)
+        addresses, source = _settings.read_endpoints(endpoints, file, tls)
         self._engines = Engines(Settings(
-            _settings.read_endpoints(endpoints, file, tls), _settings.read_timeout(timeout), _settings.read_name(name),
+            addresses, _settings.read_timeout(timeout), _settings.read_name(name),
             _settings.read_tls(tls, tls_ca, tls_cert, tls_key, file),
-            _settings.read_credentials(user, password, token, file), _settings.read_switch(stay, "STAY")))
+            _settings.read_credentials(user, password, token, file), _settings.read_switch(stay, "STAY"), source))

@@ -21,7 +21,7 @@ class Error(Exception):
     `code` names the cause, such as "noQuorum". `outcome` says whether a write took effect, over all its attempts.
     """
 
-    retry_after = 0.0  # seconds, if a member asked for a pause
+    retry_after = 0.0  # seconds, if a member asked for a pause, or keeps refusing the certificate
     _guard = ""  # that has refused a write
     _cluster = ""  # the id of the cluster whose member has sent it
     _is_page = False  # a proxy has responded, and its status does not suggest an outage

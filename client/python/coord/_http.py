@@ -53,6 +53,7 @@ class Response:
     found: bool  # false for a read of something that does not exist
     revision: int  # of the state that was read or written; 0 if the route has none
     draining: bool  # the member asks its clients to use another one
+    members: int  # the version of the membership; 0 from a member of 0.9
 
 
 class _TooLarge(ConnectionError):
@@ -68,6 +69,7 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(self, address: str, network: Network, target: Target | None = None) -> None:
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
+        self.tls = network.tls()  # its certificate is at least as new
         self.used_at = now()  # when the latest request began, or bytes last moved
         self.received_at = 0.0
         self.sends_much = self.failed = self.timed_out = False  # of the latest request
@@ -256,9 +258,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
         revision, cluster = headers.get(b"coord-revision"), headers.get(b"coord-cluster")
+        draining, version = b"coord-draining" in headers, headers.get(b"coord-members", b"")
+        members = int(version) if _NUMBER.fullmatch(version) else 0
         if self._bare and cluster and status < 300:
             if item := _read_bare(headers, content):
-                return Response(item, True, int(revision or 0), b"coord-draining" in headers)
+                return Response(item, True, int(revision or 0), draining, members)
             self._network.needs_json = True
             raise Error("connectionLost", f"{self.address}: a proxy has changed the response", "unknown")
         try:
@@ -279,7 +283,7 @@ class Connection(asyncio.BufferedProtocol):
             error._is_page = status < 500 and status not in (408, 429)
             raise error
         if status < 300 or (status == 404 and revision is not None):
-            return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers)
+            return Response(body, status < 300, int(revision or 0), draining, members)
         error = make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
         error._refusal = refusal
         error._cluster = cluster.decode(errors="replace")

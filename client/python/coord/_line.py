@@ -65,7 +65,8 @@ class Line(Connection):
             if len(self._unsent) <= _RECORD_BYTES:
                 self.begun, self._prompt_until = True, self.used_at + seconds
                 status, fields, content, reusable = run_inline(self._read_response())
-                if reusable and not (response := self._decode(status, fields, content)).draining:
+                if (reusable and not (response := self._decode(status, fields, content)).draining
+                        and response.members <= self._cluster.pool.members_version):
                     self.begun = False
                     self._cluster.note_success()
                     return response

@@ -19,7 +19,8 @@ _PAUSE_GROWTH = 1.25  # leaves a holder several tries within its TTL
 class Login:
     def __init__(self, settings: Settings, directory: Directory, pool: Pool) -> None:
         self.has_password = bool(settings.credentials.password)
-        self.may_change = bool(settings.credentials.password_file or settings.credentials.token_updates)
+        self.may_change = bool(settings.credentials.password_file or settings.credentials.token_updates
+                               or settings.by_certificate)
         self.token = ""  # empty if there is none: with a certificate, or while access control is off
         self.renew_at = 0.0
         self.count = 0  # of logins so far

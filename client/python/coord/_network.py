@@ -42,13 +42,17 @@ class Network:
         self._tls = _TlsFiles(tls) if tls else None
         self._host = functools.cache(functools.partial(_Host, spread=spread))
 
+    def tls(self) -> ssl.SSLContext | None:
+        """For a new connection. It is another object once the files have changed."""
+        return self._tls.current() if self._tls else None
+
     async def resolve(self, address: str) -> list[Target]:
         return await self._host(address).resolve()
 
     async def connect(self, protocol: asyncio.BaseProtocol, address: str, silence: float, *, urgent: bool,
                       target: Target | None = None) -> None:
         targets = [target] if target else await self.resolve(address)
-        context = self._tls.current() if self._tls else None
+        context = self.tls()
         async with asyncio.timeout(silence):
             await asyncio.get_running_loop().create_connection(
                 lambda: protocol, sock=await _dial_any(address, targets, urgent), ssl=context,

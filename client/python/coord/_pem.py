@@ -20,10 +20,16 @@ _HAS_MEMORY_FILES = hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd
 
 
 def read_pem(file: File) -> bytes:
-    """Without the indentation of text from YAML, and the byte order marks of joined files."""
+    """Without the indentation of text from YAML, and the byte order marks and missing line ends of joined files."""
     if b"\0" in (text := Path(file).read_bytes()):
         raise ValueError("it is not text in UTF-8")
-    return re.sub(rb"(?m)^[ \t]+", b"", text.replace(codecs.BOM_UTF8, b"\n"))
+    text = text.replace(codecs.BOM_UTF8, b"\n").replace(b"----------BEGIN", b"-----\n-----BEGIN")
+    text = re.sub(rb"(?m)^[ \t]+", b"", text)
+    if re.fullmatch(rb"[A-Za-z0-9+/=\s]{64,}", text.strip()):
+        raise ValueError("it is in base64, so decode it with base64 -d")
+    if b"-----END" in text and b"\n-----END" not in text:
+        raise ValueError("its line breaks are missing")
+    return text
 
 
 def load_authorities(context: ssl.SSLContext, file: File) -> None:

@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import enum
 import random
+import ssl
 from collections.abc import Mapping
 
 from ._errors import PATH_FAILURES, Error
@@ -37,6 +38,7 @@ _IDLE_MAX = 60.0  # members close a connection after 120 s
 _DIAL_SILENCE, _GREETING_SILENCE = 20.0, 5.0  # a crowd waits longer for handshakes than on open connections
 _FIRST_ADDRESS_SILENCE = 2.0  # when all addresses of a name are asked, one of which has just responded
 _PAUSE_MIN, _PAUSE_MAX = 0.02, 1.0  # after a failed dial, doubling
+_REFUSED_PAUSE_MIN, _REFUSED_PAUSE_MAX = 0.25, 5.0  # a quarter of the time for which the certificate has been refused
 _BALANCER_DIALS_MAX = 3
 _TRUST_LASTS = 2.0  # for new connections to a balancer, which then need no greeting
 _SCARCITY_LASTS = 2.0  # after a new connection was refused, for a quota or the limit of open files
@@ -62,6 +64,9 @@ class Pool:
         self.reserved = 0  # how many idle connections to each endpoint are left for renewals
         self.settings, self.network, self.lag = settings, Network(settings.tls, spread=settings.stay), lag
         self.endpoints: dict[str, Endpoint] = {}
+        self.members_version = 0  # the highest in a response
+        self.members_changed = asyncio.Event()
+        self.refused_since: float | None = None  # members have refused the certificate, and served no request
 
     def endpoint(self, address: str) -> "Endpoint":
         return self.endpoints.get(address) or self.endpoints.setdefault(address, Endpoint(self, address))
@@ -69,6 +74,22 @@ class Pool:
     def headers(self) -> dict[str, str]:
         cluster = {"Coord-Cluster": self.cluster} if self.cluster else {}
         return {**_HEADERS, **cluster, **self.credentials}
+
+    def note_members(self, version: int) -> None:
+        if version > self.members_version:
+            if self.members_version:
+                self.members_changed.set()
+            self.members_version = version
+
+    def judge_certificate(self, refused: Connection, error: Error) -> None:
+        """Raises a transient error if the files have another one by now. Otherwise a new handshake would not help."""
+        if refused.tls is not (tls := self.network.tls()):
+            refused.close()
+            for endpoint in self.endpoints.values():
+                endpoint.close_outdated(tls)
+            raise Error("unreachable", f"{refused.address} has refused an earlier certificate") from None
+        self.refused_since = self.refused_since or now()
+        error.retry_after = min(max(_REFUSED_PAUSE_MIN, (now() - self.refused_since) / 4), _REFUSED_PAUSE_MAX)
 
     def reserve_for_renewals(self) -> None:
         self.reserved = 1
@@ -242,7 +263,9 @@ class Endpoint:
         self._busy[connection], connection.failed = use, False
         try:
             response = await connection.send(request, headers, silence)
-            self.draining = response.draining
+            self.draining, pool.refused_since = response.draining, None
+            if cluster:
+                pool.note_members(response.members)
             if cluster and (self._closes or len(self.members) > 1):
                 self._trusted_until = now() + _TRUST_LASTS
             return response
@@ -259,6 +282,8 @@ class Endpoint:
                 self.close_idle(sent_at)  # the endpoint is silent or has rebooted, and each would cost a retry
                 if connection.timed_out:
                     self.end_silent_polls(sent_at)
+            if error.code == "unauthenticated" and pool.settings.by_certificate:
+                pool.judge_certificate(connection, error)
             raise
         finally:
             del self._busy[connection]
@@ -268,6 +293,11 @@ class Endpoint:
     def close_idle(self, used_before: float) -> None:
         for connection in self._idle:
             if connection.used_at <= used_before:
+                connection.close()
+
+    def close_outdated(self, tls: ssl.SSLContext | None) -> None:
+        for connection in self._idle:
+            if connection.tls is not tls:
                 connection.close()
 
     def end_silent_polls(self, since: float) -> None:
@@ -335,7 +365,7 @@ class Endpoint:
         self._put_back(connection)
 
     async def _ask_anonymously(self, connection: Connection, request: Request) -> None:
-        """Fails unless a member answers. Not through send(), which adds the token and pools the connection."""
+        """Fails unless a member of this cluster answers. Not through send(), which adds the token."""
         try:
             await connection.send(request, _HEADERS, _DIAL_SILENCE)
         except Error as error:
@@ -346,6 +376,9 @@ class Endpoint:
                 elif self._anonymous and error._is_page:
                     self._anonymous = _MEMBERS  # a proxy may pass on only the routes that clients use
                 raise
+            if self._pool.cluster not in (None, error._cluster):
+                connection.close()
+                self._check({"cluster": error._cluster})
         self._anonymous = None
 
     def _check(self, view: Json) -> str:

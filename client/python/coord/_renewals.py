@@ -115,9 +115,11 @@ class Renewals:
         except Error as error:
             log.debug("a renewal of the session %s failed: %s", session.id, error)
             if attempt.started_at == self._newest_at:
-                if error.code != "unauthenticated":
-                    self._cluster.leave(attempt, error)
                 self._next_at = now() + session.timers.retry_pause
+                if error.code == "unauthenticated":
+                    self._next_at = max(self._next_at, now() + min(error.retry_after, session.timers.rival_after))
+                else:
+                    self._cluster.leave(attempt, error)
                 wake(self._changed)
             return
         finally:

@@ -1,4 +1,7 @@
-"""A client's settings: its arguments, and for those left out the COORDCTL_ variables, as coordctl reads them."""
+"""A client's settings: its arguments, and for those left out the COORDCTL_ variables, as coordctl reads them.
+
+An error shows no value that may be a secret in the wrong setting: client/holders.md has the rule.
+"""
 
 import math
 import os
@@ -13,8 +16,9 @@ from ._pem import File as File, read_pem
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _DURATION_PART = r"(\d+\.?\d*|\.\d+)(ms|[smhd])"
-# In a file that has lost its line breaks, the key would follow, and an error would show it.
-_ENDPOINTS_LINE = re.compile(r"^endpoints[ \t]*[=:](?!.*-----)([^#\n]*)", re.MULTILINE | re.IGNORECASE)
+_ENDPOINTS_LINE = re.compile(r"^endpoints[ \t]*[=:]([^#\n]*)", re.MULTILINE | re.IGNORECASE)
+_ENDPOINT = re.compile(r"(?!.*[^.:]{64})([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?", re.ASCII)
+_NO_USER = re.compile(r"^coord_.{64}|-----|.{129}", re.DOTALL)
 
 
 @dataclass(frozen=True)
@@ -43,6 +47,12 @@ class Settings:
     tls: Tls | None
     credentials: Credentials
     stay: bool = False
+    endpoints_file: str = ""  # the login file, if the endpoints came from it
+
+    @property
+    def by_certificate(self) -> bool:
+        """Whether the certificate decides who the user is."""
+        return bool(self.tls and self.tls.cert) and not (self.credentials.password or self.credentials.token)
 
 
 @dataclass(frozen=True)
@@ -61,43 +71,58 @@ def _variable(name: str) -> str:
     return os.environ.get(f"COORDCTL_{name}", "").removeprefix("\ufeff").rstrip("\r\n")
 
 
+def _absolute(file: File, setting: str) -> str:
+    """Files are read again after the program may have changed its directory."""
+    folder = os.path.dirname(path := os.fspath(file))
+    if not (os.path.exists(path) or path.endswith((".pem", ".crt", ".key"))
+            or (folder.strip("/") and os.path.isdir(folder))):
+        raise invalid(f"{setting} must be the path of a file that exists, and not its content")
+    return os.path.abspath(path)
+
+
 def read_login(given: File | None) -> LoginFile:
     path = _variable("LOGIN") if given is None else os.fspath(given)
     if given == "":
         raise invalid("login is empty: pass the path of a login file")
-    if "-----BEGIN" in path:
-        raise invalid("login or COORDCTL_LOGIN must be the path of a login file, and not its content")
-    return LoginFile(path, given is not None)
+    return LoginFile(path and _absolute(path, "login (COORDCTL_LOGIN)"), given is not None)
 
 
-def _read_endpoints_line(path: str) -> str:
+def read_endpoints_line(path: str) -> list[str]:
     try:
         text = read_pem(path).decode(errors="replace")
     except (OSError, ValueError) as error:
         raise Error("tls", f"cannot read the login file {path}: {error}") from None
     if not (line := _ENDPOINTS_LINE.search(text)) or not line[1].strip():
         raise invalid(f"the login file {path} names no endpoints: put 'endpoints = HOST:PORT,...' on a line of its own")
-    return re.sub("[\"']", "", line[1])
+    if "\n-----END" not in text:  # it may be half-written, and end within an address
+        raise Error("tls", f"the login file {path} has no certificate in PEM format")
+    return _parse_endpoints(re.sub("[\"']", "", line[1]), f"the login file {path}")
 
 
-def read_endpoints(given: str | Sequence[str] | None, login: LoginFile, tls: bool | None) -> list[str]:
-    source = ""
+def read_endpoints(given: str | Sequence[str] | None, login: LoginFile, tls: bool | None) -> tuple[list[str], str]:
+    """Also returns the login file, if they came from it."""
+    source = "COORDCTL_ENDPOINTS" if given is None else "the argument endpoints"
     if given is None and not (given := login.variable("ENDPOINTS")):
         if login.path and tls is False and not login.is_argument:
             raise invalid("COORDCTL_LOGIN needs TLS: leave out tls=False, or pass other endpoints")
         if not login.path and _variable("ENDPOINT"):
             raise invalid("COORDCTL_ENDPOINT has no effect: set COORDCTL_ENDPOINTS instead, or unset it")
-        given, source = (_read_endpoints_line(login.path), f" in {login.path}") if login.path else ("127.0.0.1", "")
+        if login.path:
+            return read_endpoints_line(login.path), login.path
+        given = "127.0.0.1"
+    return _parse_endpoints(given if isinstance(given, str) else ",".join(given), source), ""
+
+
+def _parse_endpoints(text: str, source: str) -> list[str]:
     endpoints = []
-    for word in re.findall(r"[^,;\s]+", given if isinstance(given, str) else ",".join(given)):
+    for number, word in enumerate(re.findall(r"[^,;\s]+", text), 1):
         if "://" in word:
-            raise invalid(f"the endpoint {word}{source} is a URL: write HOST:PORT, and pass login or tls_ca for https")
-        match = re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?", word, re.ASCII)
-        if not match or not 0 < int(match[2] or 1) < 65536:
-            raise invalid(f"the endpoint {word!r}{source} is not HOST:PORT")
+            raise invalid(f"endpoint {number} of {source} is a URL: write HOST:PORT, and pass login or tls_ca for TLS")
+        if not (match := _ENDPOINT.fullmatch(word)) or not 0 < int(match[2] or 1) < 65536:
+            raise invalid(f"endpoint {number} of {source} is not HOST:PORT")
         endpoints.append(f"{match[1]}:{match[2] or 4701}")
     if not endpoints:
-        raise invalid(f"no endpoint is given{source}")
+        raise invalid(f"no endpoint is given in {source}")
     return list(dict.fromkeys(endpoints))
 
 
@@ -105,7 +130,7 @@ def read_timeout(given: float | None) -> float:
     if given is None:
         text = _variable("TIMEOUT") or "5s"
         if not re.fullmatch(f"({_DURATION_PART})+", text):
-            raise invalid(f"COORDCTL_TIMEOUT must be a duration such as 500ms or 10s, not {text!r}")
+            raise invalid("COORDCTL_TIMEOUT must be a duration such as 500ms or 10s")
         given = sum(float(number) * _UNITS[unit] for number, unit in re.findall(_DURATION_PART, text))
     if not 0 < given < math.inf:
         raise invalid(f"the timeout must be a positive number of seconds, not {given}")
@@ -122,7 +147,7 @@ def read_switch(given: bool | None, name: str) -> bool:
         word = _variable(name).lower()
         given = word in ("1", "true", "yes", "on")
         if not given and word not in ("", "0", "false", "no", "off"):
-            raise invalid(f"COORDCTL_{name} must be true or false, not {word!r}")
+            raise invalid(f"COORDCTL_{name} must be true or false")
     return given
 
 
@@ -141,8 +166,9 @@ def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File 
     enable = login.is_argument or read_switch(enable, "TLS")
     if bool(cert) != bool(key):
         raise invalid("tls_cert and tls_key (COORDCTL_TLS_CERT and COORDCTL_TLS_KEY) go together")
-    # Absolute, because the files are read again after the program may have changed its directory.
-    return Tls(*(os.path.abspath(file) if file else None for file in (ca, cert, key))) if enable or ca or cert else None
+    files = [_absolute(file, f"tls_{name} (COORDCTL_TLS_{name.upper()})") if file else None
+             for name, file in [("ca", ca), ("cert", cert), ("key", key)]]
+    return Tls(*files) if enable or ca or cert else None
 
 
 def read_credentials(user: str | None, password: str | None, token: str | None, login: LoginFile) -> Credentials:
@@ -154,8 +180,11 @@ def read_credentials(user: str | None, password: str | None, token: str | None, 
         user = user or login.variable("USER")
         password_file = "" if password else login.variable("PASSWORD_FILE")
         password = password or login.variable("PASSWORD")
+        if _NO_USER.search(user):
+            raise invalid("the user's name looks like a key or a token")
         if user and password_file:
-            return Credentials(user, read_password(password_file), password_file=os.path.abspath(password_file))
+            password_file = _absolute(password_file, "COORDCTL_PASSWORD_FILE")
+            return Credentials(user, read_password(password_file), password_file=password_file)
         if user and password:
             return Credentials(user, password)
         if not token and user:

@@ -110,21 +110,6 @@ func TestDiscoveredMembers_OutlastAMemberThatKnowsNone(t *testing.T) {
 	must(connect(t, coord.Config{Endpoints: seed.Listener.Addr().String()}).Put(ctx, "remembered", nil))
 }
 
-func TestTiming_AnotherCluster_IsNeverUsed(t *testing.T) {
-	timing(t)
-	t.Parallel()
-	other := startMember(t)
-	must(connect(t, coord.Config{Endpoints: other}).Put(ctx, "ready", nil))
-	matches(t, failure(connect(t, coord.Config{Endpoints: shared + "," + other}).Get(ctx, "a")), coord.ErrWrongCluster)
-
-	proxy := startProxy(t, shared)
-	client := connect(t, coord.Config{Endpoints: proxy.address})
-	must(client.Put(ctx, "cluster", nil))
-	proxy.target.Store(other)
-	proxy.CloseClientConnections()
-	matches(t, failure(client.Get(ctx, "cluster")), coord.ErrWrongCluster)
-}
-
 func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -142,16 +127,6 @@ func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
 	equal(t, strings.Contains(err.Error(), hung.address), true)
 }
 
-func TestMember_BeforeTheFirstStart_IsNoCluster(t *testing.T) {
-	t.Parallel()
-	proxy := startProxy(t, shared)
-	proxy.inject("/v1/members", inTurn(func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-		poseAsMember(w, r)
-		fmt.Fprint(w, `{"cluster":"0","member":"1","leader":null,"members":[]}`)
-	}))
-	matches(t, failure(connect(t, coord.Config{Endpoints: proxy.address}).Put(ctx, "founded", nil)), nil)
-}
-
 func TestPrintedClient_ShowsNoSecret(t *testing.T) {
 	config := coord.Config{User: "ada", Password: "secret", Token: "secret"}
 	text := fmt.Sprintf("%v %+[1]v %#[1]v %v", connect(t, config), failure(coord.New(coord.Config{User: "ada:secret"})))
@@ -165,8 +140,6 @@ func TestTLSAndLogins(t *testing.T) {
 	file := func(name string) string { return filepath.Join(pki, name) }
 	coordctl(t, "", "cert", "init", pki)
 	coordctl(t, "", "cert", "issue", pki, "--member", "n1=127.0.0.1", "--user", "root")
-	coordctl(t, "", "cert", "init", file("other"))
-	coordctl(t, "", "cert", "issue", file("other"), "--user", "root")
 	member := startMember(t, "--tls-ca", file("ca.crt"), "--tls-cert", file("n1.crt"), "--tls-key", file("n1.key"),
 		"--token-ttl-ms", "3000")
 	admin := func(stdin string, words ...string) string {
@@ -179,24 +152,9 @@ func TestTLSAndLogins(t *testing.T) {
 	admin("pass wörd", "user", "add", "app", "--role", "app", "--password-stdin")
 	admin("", "auth", "enable")
 	with := func(config coord.Config) *coord.Client {
-		if config.Endpoints = member; config.CAFile == "" {
-			config.CAFile = file("ca.crt")
-		}
+		config.Endpoints, config.CAFile = member, file("ca.crt")
 		return connect(t, config)
 	}
-	for want, config := range map[error]coord.Config{
-		coord.ErrNotFound:         {CertFile: file("root.crt"), KeyFile: file("root.key")},
-		coord.ErrPermissionDenied: {CertFile: file("root.crt"), KeyFile: file("root.key"), User: "app", Password: "pass wörd"},
-		coord.ErrUnauthenticated:  {User: "app", Password: "wrong"},
-		coord.ErrTLS:              {CAFile: file("other/ca.crt")},
-	} {
-		matches(t, failure(with(config).Get(ctx, "secret")), want)
-	}
-	matches(t, failure(with(coord.Config{}).Get(ctx, "app/a")), coord.ErrUnauthenticated)
-	matches(t, failure(with(coord.Config{CertFile: file("other/root.crt"), KeyFile: file("other/root.key")}).Get(ctx, "a")), coord.ErrTLS)
-	matches(t, failure(connect(t, coord.Config{Endpoints: member}).Get(ctx, "a")), coord.ErrTLS)
-	matches(t, failure(connect(t, coord.Config{CAFile: file("ca.crt")}).Get(ctx, "a")), coord.ErrTLS)
-
 	// A token outlives its TTL in an idle client, and the client's end.
 	token := coordctl(t, "", "--endpoints", member, "--tls-ca", file("ca.crt"), "--user", "app",
 		"--password-file", write(pki, "password", "pass wörd"), "login")

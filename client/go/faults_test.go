@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,12 +25,6 @@ func counted(count *atomic.Int32, inner fault) fault {
 		count.Add(1)
 		inner(w, r, forward)
 	}
-}
-
-// The member cannot check a request whose Coord-Cluster a proxy has removed.
-func withoutCluster(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-	r.Header.Del("Coord-Cluster")
-	forward.ServeHTTP(w, r)
 }
 
 func TestRetry_NeedsNoTwoSuccessesInARow(t *testing.T) {
@@ -57,20 +49,6 @@ func TestDistantMember_ReplacesANearOneWithoutAQuorum(t *testing.T) {
 		forward.ServeHTTP(w, r)
 	})
 	matches(t, failure(connect(t, coord.Config{Endpoints: near.address + "," + far.address}).Get(ctx, "far")), coord.ErrNotFound)
-}
-
-func TestAnotherCluster_BehindTheSameProxy_IsNotBelieved(t *testing.T) {
-	t.Parallel()
-	other := startMember(t)
-	must(connect(t, coord.Config{Endpoints: other}).Put(ctx, "foreign", nil))
-	for _, chosen := range []fault{nil, withoutCluster} {
-		proxy := startProxy(t, shared)
-		proxy.inject("", chosen)
-		client := connect(t, coord.Config{Endpoints: proxy.address})
-		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrNotFound)
-		proxy.target.Store(other)
-		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrWrongCluster)
-	}
 }
 
 func TestHolder_KeepsRenewing_ThroughAnyFailure(t *testing.T) {
@@ -224,46 +202,6 @@ func TestCall_WhoseContextEnds_TellsALossFromARelease(t *testing.T) {
 
 func TestDelay_WithoutAUnit_IsRefused(t *testing.T) {
 	matches(t, failure(connect(t, coord.Config{}).Lock(ctx, "unitless", coord.Delay(30))), coord.ErrInvalidArgument)
-}
-
-// Not parallel, because it sets variables.
-func TestRotatedFiles_CostNoCall(t *testing.T) {
-	pki := filepath.Join(t.TempDir(), "pki")
-	file := func(name string) string { return filepath.Join(pki, name) }
-	coordctl(t, "", "cert", "init", pki)
-	coordctl(t, "", "cert", "issue", pki, "--member", "n1=127.0.0.1")
-	t.Setenv("COORDCTL_ENDPOINTS", startMember(t, "--tls-ca", file("ca.crt"), "--tls-cert", file("n1.crt"), "--tls-key", file("n1.key"),
-		"--first-admin", "root", "--first-admin-password-file", write(pki, "password", "first")))
-	t.Setenv("COORDCTL_TLS_CA", file("ca.crt"))
-	t.Setenv("COORDCTL_USER", "root")
-	t.Setenv("COORDCTL_PASSWORD_FILE", file("password"))
-	t.Setenv("COORDCTL_TOKEN_UPDATES", file("updates"))
-	original := strings.TrimSpace(coordctl(t, "", "login"))
-	byPassword, byToken := connect(t, coord.Config{}), connect(t, coord.Config{Token: original})
-	must(byPassword.Put(ctx, "a", nil))
-
-	coordctl(t, "", "user", "passwd", "root", "--new-password-file", write(pki, "next", "second"))
-	matches(t, failure(byPassword.Get(ctx, "a")), coord.ErrUnauthenticated)
-	write(pki, "password", "second")
-	write(pki, "updates", strings.TrimSpace(coordctl(t, "", "login"))+" "+original+"\n")
-	write(pki, "ca.crt", "-----BEGIN")
-	matches(t, failure(byPassword.Get(ctx, "a")), nil)
-	matches(t, failure(byToken.Get(ctx, "a")), nil)
-}
-
-// Not parallel, because it sets variables.
-func TestWatch_OutlastsALatePasswordFile(t *testing.T) {
-	slow(t)
-	folder := t.TempDir()
-	file := write(folder, "password", "first")
-	t.Setenv("COORDCTL_ENDPOINTS", startMember(t, "--first-admin", "root", "--first-admin-password-file", file))
-	t.Setenv("COORDCTL_USER", "root")
-	t.Setenv("COORDCTL_PASSWORD_FILE", file)
-	watcher := must(connect(t, coord.Config{}).Watch(ctx, coord.Prefix("a")))
-	coordctl(t, "", "user", "passwd", "root", "--new-password-file", write(folder, "next", "second"))
-	must(connect(t, coord.Config{User: "root", Password: "second"}).Put(ctx, "a", nil))
-	defer time.AfterFunc(2*time.Second, func() { write(folder, "password", "second") }).Stop()
-	matches(t, failure(watcher.Next()), nil)
 }
 
 func TestInterimResponse_OfAProxy_IsNotTheStartOfTheResponse(t *testing.T) {

@@ -4,7 +4,6 @@ package coord_test
 
 import (
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"net/http"
@@ -75,67 +74,6 @@ func TestGet_NeedsNoJSON_AndEqualsAList(t *testing.T) {
 	equal(t, must(client.Get(ctx, ".", coord.KeysOnly())).KeyValue, must(reference.List(ctx, coord.Key("."), coord.KeysOnly())).Items[0])
 	must(client.Get(ctx, "."))
 	equal(t, asJSON.Load(), 1)
-}
-
-func TestGet_TakesJSON_IfAProxyChangesWhatItNeeds(t *testing.T) {
-	t.Parallel()
-	stored := storeTwice(t, `{"value":"inner"}`)
-	set := func(name, value string) fault {
-		return rewrite(func(header http.Header, _ *bytes.Buffer) { header.Set(name, value) })
-	}
-	drop := func(name string) fault {
-		return rewrite(func(header http.Header, _ *bytes.Buffer) { header.Del(name) })
-	}
-	for name, each := range map[string]struct {
-		change    fault
-		takesJSON bool
-	}{
-		"weak tag":     {set("ETag", fmt.Sprintf(`W/"%d"`, stored.ModRevision)), false},
-		"other type":   {set("Content-Type", "application/json"), false},
-		"chunks":       {drop("Content-Length"), false},
-		"no tag":       {drop("ETag"), true},
-		"own tag":      {set("ETag", `"11-5f3a"`), true},
-		"own high tag": {set("ETag", `"3735928559"`), true},
-		"own low tag":  {set("ETag", `"1"`), true},
-		"no version":   {drop("Coord-Version"), true},
-		"no creation":  {drop("Coord-Create-Revision"), true},
-		"bad lease":    {set("Coord-Lease", "1, 1"), true},
-		"only JSON": {func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-			r.Header.Set("Accept", "application/json")
-			forward.ServeHTTP(w, r)
-		}, true},
-		"compressed": {rewrite(func(header http.Header, body *bytes.Buffer) {
-			if header.Get("Content-Type") != "application/json" {
-				header.Set("Content-Encoding", "gzip")
-				header.Del("Content-Length")
-				body.Reset()
-				packer := gzip.NewWriter(body)
-				packer.Write(stored.Value)
-				packer.Close()
-			}
-		}), true},
-		"cut, without a length": {rewrite(func(header http.Header, body *bytes.Buffer) {
-			header.Del("Content-Length")
-			header.Set("Transfer-Encoding", "identity") // the body ends with the connection
-			if header.Get("Content-Type") != "application/json" {
-				body.Truncate(3)
-			}
-		}), true},
-		"cut once": {inTurn(rewrite(func(_ http.Header, body *bytes.Buffer) { body.Truncate(3) })), false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			proxy := startProxy(t, shared)
-			client := connect(t, coord.Config{Endpoints: proxy.address})
-			var asJSON atomic.Int32
-			proxy.inject("GET /v1/kv", countJSON(&asJSON, each.change))
-			equal(t, must(client.Get(ctx, stored.Key)).KeyValue, stored)
-			equal(t, asJSON.Swap(0) > 0, each.takesJSON)
-			// Later calls do not try both forms.
-			proxy.inject("GET /v1/kv", countJSON(&asJSON, forwardIt))
-			equal(t, must(client.Get(ctx, stored.Key)).KeyValue, stored)
-			equal(t, asJSON.Load() > 0, each.takesJSON)
-		})
-	}
 }
 
 func TestGet_LimitsTheBytesOfAValue_ButNotItsCommas(t *testing.T) {

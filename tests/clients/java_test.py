@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 import java_package
-from harness import BIN, STEADY, Cluster, free_port, skip, slow, timing
+from harness import BIN, STEADY, Cluster, skip, slow, timing
 from package_tests import PackageTest
 
 SIDE_BY_SIDE = [f"--config=junit.jupiter.execution.parallel.{setting}" for setting in (
@@ -30,19 +30,12 @@ class JavaClient(PackageTest):
 
     def test_parsers_keys_and_holds(self):
         self.start(Cluster(1, STEADY))
-        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
         self.junit("ParsersTest", "KeysTest", "HoldsTest", "GuardsTest", "StopsTest", "FormsTest",
                    options=SIDE_BY_SIDE)
 
     def test_breaks_and_a_close_inside_a_work(self):
         self.start(Cluster(1, STEADY))
         self.junit("BreaksTest", "CloseTest", options=SIDE_BY_SIDE)
-
-    @slow
-    def test_one_name_for_two_clusters(self):
-        self.start(Cluster(1, STEADY))
-        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
-        self.junit("TwoClustersNameTest", flags=["-Djdk.net.hosts.file=hosts"])
 
     @slow
     def test_large_responses(self):
@@ -92,17 +85,8 @@ class JavaClient(PackageTest):
 
     @slow
     def test_secured(self):
-        self.openssl("genrsa", "-traditional", "-out", "rsa.key")
-        self.openssl("ecparam", "-genkey", "-name", "prime256v1", "-out", "ec.key")
-        for kind in "rsa", "ec":
-            self.openssl("req", "-x509", "-subj", "/CN=app", "-key", f"{kind}.key", "-out", f"{kind}.crt")
         self.start_secured(Cluster(1, STEADY))
-        self.junit("SecuredTest")
-
-    @slow
-    def test_login_files_and_plain_text(self):
-        self.start_for_logins()
-        self.junit("LoginFilesTest", "PlainTextTest")
+        self.junit("LoginFilesTest")
 
     @slow
     def test_a_login_file_of_coordctl(self):
@@ -118,13 +102,6 @@ class JavaClient(PackageTest):
     def test_deadlines(self):
         self.start(Cluster(1, STEADY))
         self.junit("DeadlinesTest")
-
-    @timing
-    def test_two_clusters(self):
-        self.start(Cluster(1, STEADY))
-        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
-        self.environment["REFUSING_ADDRESS"] = f"127.0.0.1:{free_port()}"
-        self.junit("ClustersTest", options=SIDE_BY_SIDE)
 
     @timing
     def test_short_lived_tokens(self):

@@ -61,9 +61,10 @@ class NodeClient(PackageTest):
         self.environment["COORDD"] = str(BIN / "coordd")
         self.node("server.js")
 
-    def test_pages_of_a_proxy(self):
+    def test_bare_values_and_the_comparison_of_clusters(self):
         self.start(Cluster(1, STEADY))
-        self.node("pages.js")
+        self.node("bare_values.js")
+        self.node("clusters.js")
 
     @slow
     def test_sizes_of_responses(self):
@@ -71,26 +72,9 @@ class NodeClient(PackageTest):
                                "--max-txn-operations=4096"]))
         self.node("--max-old-space-size=256", "sizes.js")
 
-    def check_clusters(self, *arguments):
-        self.start(Cluster(1, STEADY))
-        self.environment["FOREIGN_MEMBER"] = self.enterContext(Cluster(1, STEADY)).endpoints
-        self.node("clusters.js", *arguments)
-
-    def test_two_clusters(self):
-        self.check_clusters()
-
-    @timing
-    def test_two_clusters_in_real_time(self):
-        self.check_clusters("real-time")
-
     def test_secured(self):
         self.start_secured(Cluster(1, STEADY))
         self.node("secured.js")
-
-    def test_login_files_and_plain_text(self):
-        self.start_for_logins()
-        self.node("login_files.js")
-        self.node("plain_text.js")
 
     def test_a_login_file_of_coordctl(self):
         self.start_from_init()

@@ -16,7 +16,8 @@ def start_for_billing(test):
     member, folder = cluster.members[0], cluster.directory
 
     def coordctl(*arguments):
-        subprocess.run([BIN / "coordctl", "--timeout", "20s", *arguments], cwd=folder, env=ENVIRONMENT, check=True)
+        subprocess.run([BIN / "coordctl", "--timeout", "20s", *arguments], cwd=folder, env=ENVIRONMENT, check=True,
+                       capture_output=True)
 
     coordctl("init", f"n1={member.address}")
     listing = folder / "cluster.conf"  # its peer port follows the client port, and may be taken
@@ -33,12 +34,11 @@ def start_for_billing(test):
 class PackageTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        """The folder gets the authorities `ca` and `other`."""
+        """The folder gets the authority `ca`."""
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
-        for authority in cls.folder / "ca", cls.folder / "other":
-            for words in ["init"], ["issue", "--host", "127.0.0.1", "--member", "n1,n2,n3", "--user", "app"]:
-                subprocess.run([BIN / "coordctl", "cert", words[0], authority, *words[1:]], env=ENVIRONMENT,
-                               check=True, capture_output=True)
+        for words in ["init"], ["issue", "--host", "127.0.0.1", "--member", "n1,n2,n3", "--user", "app"]:
+            subprocess.run([BIN / "coordctl", "cert", words[0], cls.folder / "ca", *words[1:]], env=ENVIRONMENT,
+                           check=True, capture_output=True)
 
     def setUp(self):
         self.environment = ENVIRONMENT | {"SEED": str(SEED), "COORDCTL": str(BIN / "coordctl"),
@@ -72,34 +72,6 @@ class PackageTest(unittest.TestCase):
         """The only variable of coordctl that the client gets names the login file of billing, who owns billing/."""
         login = start_for_billing(self).directory / "billing.pem"
         self.environment = ENVIRONMENT | {"SEED": str(SEED), "COORDCTL_LOGIN": str(login)}
-
-    def start_for_logins(self):
-        """Starts a secured member, and two in plain text. Root's password is "secret" where there are users."""
-        guarded = self.enterContext(Cluster(1, STEADY))
-        guarded.coordctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin="secret")
-        guarded.coordctl("auth", "enable")
-        guarded.ctl_flags = ["--user", "root"]
-        token = guarded.coordctl("login", environment={"COORDCTL_PASSWORD": "secret"}).stdout.strip()
-        self.environment |= {"PLAIN_MEMBER": guarded.endpoints, "PLAIN_TOKEN": token,
-                             "OPEN_MEMBER": self.enterContext(Cluster(1, STEADY)).endpoints}
-        self.write_login_files((secured := Cluster(1, STEADY)).endpoints)
-        self.start_secured(secured)
-
-    def write_login_files(self, endpoints):
-        """good/clean logs in as app. The files in bad/ lack what their names say. settings_test.py has other forms."""
-        key, own, ca = ((self.folder / name).read_text() for name in ("ca/app.key", "ca/app.crt", "ca/ca.crt"))
-        line = f"endpoints = {endpoints}\n"
-        files = {
-            "good/clean": line + key + own + ca,
-            "bad/lines": (line + key + own + ca).replace("\n", " "),
-            "bad/endpoints": key + own + ca,
-            "bad/key": line + own + ca,
-            "bad/certificate": line + key,
-            "bad/own": line + key + ca,
-        }
-        for name, text in files.items():
-            (self.folder / name).parent.mkdir(exist_ok=True)
-            (self.folder / name).write_text(text, encoding="utf-8")
 
     def check_300_secured_holders(self, *command):
         """Each process has a session, and so a share of the processors, of its own."""

@@ -12,7 +12,7 @@ import time
 import unittest
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, free_port, skip, slow, timing
+from harness import ENVIRONMENT, ROOT, STEADY, Cluster, eventually, free_port, skip, slow, timing
 from proxy import Proxy
 
 sys.path.insert(0, str(ROOT / "client/python"))
@@ -98,38 +98,6 @@ class Members(Test):
             member.start()
         self.assertEqual(client.get("k").text, "v")
 
-    @timing  # a member that responds late has no say
-    def test_endpoints_of_two_clusters_are_refused(self):
-        first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
-        self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
-
-    def name_for(self, *addresses):
-        """Makes "localhost:1" stand for them, whatever their ports."""
-        targets = [(socket.AF_INET, 0, 0, "", (each.split(":")[0], int(each.split(":")[1]))) for each in addresses]
-        self.enterContext(mock.patch("socket.getaddrinfo", lambda name, *_, **__: targets))
-        return "localhost:1"
-
-    @timing
-    def test_name_with_the_addresses_of_two_clusters_counts_for_neither(self):
-        first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
-        name, alias = self.name_for(second.endpoints, first.endpoints), Proxy(first.members[0])
-        self.addCleanup(alias.close)
-        for endpoints in [name], [name, second.endpoints]:
-            self.assert_refused("wrongCluster", f"{name} to ", endpoints)
-        self.connect([name, first.endpoints, alias.address]).put("k", "v")
-        self.assertEqual(self.connect(first.endpoints).get("k").text, "v")
-
-    @timing
-    def test_dead_and_silent_addresses_of_a_name_are_ignored(self):
-        cluster = self.enterContext(Cluster(1, STEADY))
-        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
-        for other, seconds in (free_port(), 0.4), (silent.getsockname()[1], 2):
-            name, started = self.name_for(f"127.0.0.1:{other}", *[cluster.endpoints] * 3), time.monotonic()
-            self.connect(name).get("k")
-            self.assertLess(time.monotonic() - started, seconds)
-        name = self.name_for(cluster.endpoints, f"127.0.0.1:{silent.getsockname()[1]}")
-        self.connect(name, timeout=0.4).get("k")
-
     def test_member_does_not_speak_for_an_address_that_another_cluster_has(self):
         first, second = Cluster(1, STEADY), self.enterContext(Cluster(1, STEADY))
         first.members[0].flags += ["--advertise-client", second.endpoints]
@@ -138,16 +106,6 @@ class Members(Test):
         eventually("it is advertised", lambda: second.endpoints in str(member.served("GET", "/v1/members").json()))
         self.enterContext(mock.patch("random.random", return_value=0.5))  # keeps the endpoints in their order
         self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
-
-    def test_client_keeps_to_one_cluster(self):
-        first = self.enterContext(Cluster(1, STEADY))
-        client, member = self.connect(first.endpoints), first.members[0]
-        client.put("k", "v")
-        member.kill()
-        shutil.rmtree(member.data)
-        first.start()
-        with self.assertRaisesRegex(coord.Error, "wrongCluster"):
-            client.get("k")
 
 
 class Security(Test):
@@ -161,33 +119,6 @@ class Security(Test):
     def as_user(self, cluster, user, *arguments, **options):
         return cluster.coordctl(*arguments, environment={"COORDCTL_USER": user, "COORDCTL_PASSWORD": "sécret"},
                                 **options).stdout
-
-    def test_tls(self):
-        cluster = Cluster(1, STEADY)
-        self.addCleanup(cluster.close)
-        ours, other = cluster.directory / "ours", cluster.directory / "other"
-        for folder in ours, other:
-            for arguments in ["init", folder], ["issue", folder, "--user", "app", "--member", "n1=127.0.0.1"]:
-                subprocess.run([BIN / "coordctl", "cert", *arguments], check=True, capture_output=True)
-        cluster.ctl_flags = ["--tls-ca", f"{ours}/ca.crt"]
-        cluster.members[0].flags += [*cluster.ctl_flags, "--tls-cert", f"{ours}/n1.crt", "--tls-key", f"{ours}/n1.key"]
-        cluster.start()
-        self.secure(cluster)
-        address, ca = cluster.endpoints, ours / "ca.crt"
-
-        files = {"TLS_CA": ca, "TLS_CERT": ours / "app.crt", "TLS_KEY": ours / "app.key"}
-        with self.connect(address, variables=files).lock("l") as lock:
-            self.assertTrue(lock.held)
-        self.assert_refused("unauthenticated", "", address, tls_ca=ca)
-        self.assert_refused("tls", "certificate verify failed", address, tls=True)
-        self.assert_refused("tls", "mismatch", address.replace("127.0.0.1", "localhost"), tls_ca=ca)
-        self.assert_refused("tls", "missing.crt", address, tls_ca=ours / "missing.crt")
-        self.assert_refused("tls", "TLS", address)
-
-        client = self.connect(address, tls_ca=other / "ca.crt", user="app", password="sécret")
-        self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
-        shutil.copy(ca, other / "ca.crt")
-        self.assertTrue(client.put("k", "v"))
 
     def test_intermediate_ca_final_dot_and_a_first_endpoint_that_fails_tls(self):
         if not shutil.which("openssl"):
@@ -223,16 +154,6 @@ class Security(Test):
             with contextlib.suppress(coord.Error):
                 return client.get("k")
         eventually("the file is loaded", connects)
-
-    def test_refused_token_is_replaced_only_by_its_own_update(self):
-        cluster = self.enterContext(Cluster(1, STEADY))
-        self.secure(cluster)
-        file, token = cluster.directory / "updates", self.as_user(cluster, "app", "login").strip()
-        client = self.connect(cluster.endpoints, timeout=20, variables={"TOKEN": "ended", "TOKEN_UPDATES": file})
-        file.write_text(f"{token} another\n")
-        self.assertRaisesRegex(coord.Error, "unauthenticated", client.get, "k")
-        file.write_text(f"{token} ended\n")
-        self.assertTrue(client.put("k", "v"))
 
     def test_increment_keeps_another_users_lease(self):
         cluster = self.enterContext(Cluster(1, STEADY))

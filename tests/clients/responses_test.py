@@ -8,9 +8,9 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import one_call
 from harness import STEADY, Cluster, slow, timing
 from proxy import Proxy
+from rules.table.clients import CLIENTS, Driver
 
 MIB = 1 << 20
 STRANGER = b"HTTP/1.1 200 OK\r\n"
@@ -50,16 +50,23 @@ class Flood:
 
 class Responses(unittest.TestCase):
     def install(self, client):
-        return one_call.install(client, Path(self.enterContext(tempfile.TemporaryDirectory(prefix="coord-test-"))))
+        """Returns a function that reads the key k with a new client, and returns the result."""
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
+        driver = self.enterContext(contextlib.closing(Driver(client, folder)))
+
+        def read(variables):
+            with contextlib.closing(driver.client(variables)) as made:
+                return made.start("get", "k").wait_for("ended", seconds=100)
+        return read
 
     def check_floods(self, client, rows):
-        command = self.install(client)
+        read = self.install(client)
         for start, filler, most, message in rows:
             flood = Flood(start, filler)
             variables = {"ENDPOINTS": "127.0.0.1:%d" % flood.listener.getsockname()[1],
                          "TIMEOUT": "50s" if message else "1s"}
             with self.subTest(client=client, start=start[:70]), flood.listener:
-                self.assertRegex(one_call.call(client, command, [variables])[0], message or "^(?!ok$)")
+                self.assertRegex(read(variables), message or "^(?!ok)")
                 self.assertLess(flood.most, most)
 
     @slow
@@ -83,21 +90,21 @@ class Responses(unittest.TestCase):
         cluster.coordctl("put", "k", "-", stdin='\\"\\\\"' + 2_500_000 * "{,")
         for client in "python", "go":
             variables = {"ENDPOINTS": cluster.endpoints, "TIMEOUT": "20s"}
-            self.assertEqual(one_call.call(client, self.install(client), [variables]), ["ok"])
+            self.assertEqual(self.install(client)(variables)[:2], "ok")
 
     @timing
     def test_slow_download_gets_no_second_request(self):
         cluster = self.enterContext(Cluster(1, STEADY))
         cluster.coordctl("put", "k", "-", stdin=MIB * "x")
-        commands = {client: self.install(client) for client in one_call.CLIENTS}
+        reads = {client: self.install(client) for client in CLIENTS}
 
         def download(client):
             with contextlib.closing(Proxy(cluster.members[0])) as proxy:
                 proxy.response_rate = MIB / 7
                 variables = {"ENDPOINTS": proxy.address, "STAY": "true", "TIMEOUT": "10s"}
-                return client, one_call.call(client, commands[client], [variables]), round(proxy.returned / MIB, 1)
-        with ThreadPoolExecutor(len(commands)) as pool:
-            self.assertEqual(list(pool.map(download, commands)), [(client, ["ok"], 1.0) for client in commands])
+                return client, reads[client](variables)[:2], round(proxy.returned / MIB, 1)
+        with ThreadPoolExecutor(len(reads)) as pool:
+            self.assertEqual(list(pool.map(download, reads)), [(client, "ok", 1.0) for client in reads])
 
 
 if __name__ == "__main__":

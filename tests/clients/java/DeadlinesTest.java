@@ -88,33 +88,6 @@ final class DeadlinesTest extends Support {
   }
 
   @Test
-  void aWriteThatMeetsOnlyAProxysPageHasAnUnknownOutcome() throws Exception {
-    try (var relay = new Relay(); var relayed = new Client(relay.settings().timeout(Duration.ofSeconds(1)))) {
-      relayed.put(name, "");
-      for (Relay.Treatment page : Relay.PAGES) {
-        relay.treat("PUT", Integer.MAX_VALUE, page);
-        CoordException error = assertThrows(CoordException.class, () -> relayed.put(name, ""));
-        assertTrue(error.is("unreachable", "deadlineExceeded") && error.outcome() == Outcome.UNKNOWN, error::toString);
-      }
-    }
-  }
-
-  @Test
-  void aProxysPageExplainsATimeoutBetterThanAnAddressThatIsDown() throws Exception {
-    try (var relay = new Relay(); var down = new Relay()) {
-      down.close();
-      relay.treat("", Integer.MAX_VALUE, Relay.Treatment.NOT_FOUND);
-      var settings = relay.settings().endpoints(relay.address() + "," + down.address()).timeout(Duration.ofMillis(500));
-      for (int i = 0; i < 8; i++) {  // a client takes its addresses in a random order
-        try (var misled = new Client(settings)) {
-          CoordException error = assertThrows(CoordException.class, () -> misled.get(name));
-          assertTrue(error.getMessage().contains("HTTP 404"), error::toString);
-        }
-      }
-    }
-  }
-
-  @Test
   void closeEndsThreadsAndSocketsThatAreStalled() throws Exception {
     client.close();
     try (var relay = new Relay()) {

@@ -15,8 +15,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -283,38 +281,6 @@ final class HoldsTest extends Support {
       HoldsTest.<RuntimeException>throwUndeclared(thrown);
     })));
     assertFalse(held.get(0).isHeld());
-  }
-
-  @Test
-  void aProxysPageIsNoRecordOfARun() throws Exception {
-    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
-      relay.treat("PUT /v1/jobs", 1, Relay.Treatment.STRANGER);
-      assertTrue(relayed.runOnce(name, Job.id("v1"), run -> {}));
-    }
-    assertFalse(client.runOnce(name, Job.id("v1"), run -> {}));
-  }
-
-  @Test
-  void aProxysPageIsNoResultOfAnyCall() throws Exception {
-    for (Relay.Treatment page : Relay.PAGES) {
-      String key = name + page;
-      try (var relay = new Relay(); var relayed = new Client(relay.settings().password("ada", "unchecked"))) {
-        Set<String> seen = ConcurrentHashMap.newKeySet();
-        relay.rule = request -> seen.add(request.split("\r")[0].replaceAll("\\d+ms", "")) ? page : Relay.Treatment.PASS;
-        relayed.campaign(key, "ada", TRY, leadership -> {
-          relayed.put(key, "1");
-          assertEquals(2, relayed.increment(key, 1));
-          assertEquals("2", relayed.get(key).orElseThrow().value());
-          assertEquals(1, relayed.list(Keys.prefix(key)).items().size());
-          assertEquals(1, relayed.delete(Keys.of(key)));
-          assertEquals("ada", relayed.leader(key).orElseThrow().value());
-          eventually(() -> relay.count("POST /v1/renew") >= 2);
-        });
-        assertEquals(Optional.empty(), client.leader(key));
-        assertTrue(relayed.runOnce(key, Job.id("v1"), run -> {}));
-        assertFalse(client.runOnce(key, Job.id("v1"), run -> {}));
-      }
-    }
   }
 
   @Test

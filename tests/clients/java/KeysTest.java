@@ -186,27 +186,6 @@ final class KeysTest extends Support {
   }
 
   @Test
-  void anAddressWithAnotherServerIsPassedOver() throws Exception {
-    try (var first = new Relay(); var second = new Relay();
-        var relayed = new Client(first.settings().endpoints(first.address() + "," + second.address()))) {
-      relayed.get(name);
-      (first.count("GET /v1/kv") > 0 ? first : second).treat("", Integer.MAX_VALUE, Relay.Treatment.STRANGER);
-      assertEquals(1, relayed.increment(name, 1));
-    }
-  }
-
-  @Test
-  void theClientKeepsToItsCluster() throws Exception {
-    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
-      relayed.get(name);
-      relay.upstream = System.getenv("OTHER_CLUSTER");
-      assertEquals(Outcome.NOT_APPLIED, fails("wrongCluster", () -> relayed.put(name, "")).outcome());
-      fails("wrongCluster", () -> relayed.lead(name, "", leadership -> {}));
-      assertTrue(relay.requests.get(relay.requests.size() - 1).contains("Coord-Cluster: "));
-    }
-  }
-
-  @Test
   void aWatchThatFailsQuicklyDoesNotFloodTheLog() throws Exception {
     Logger log = Logger.getLogger("coord");
     var warnings = new AtomicInteger();
@@ -221,16 +200,6 @@ final class KeysTest extends Support {
     }
     log.setFilter(null);
     assertTrue(warnings.get() == 1 || warnings.get() == 2, warnings + " warnings");
-  }
-
-  @Test
-  void aWatchOutlastsAProxysPageEvenAtItsFirstRequest() throws Exception {
-    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
-      for (Relay.Treatment page : Relay.PAGES) {
-        relay.treat("GET", 1, page);
-        assertEquals(1, relayed.watch(Keys.of(name), client.put(name, "") - 1).next().size());
-      }
-    }
   }
 
   @Test
@@ -255,26 +224,12 @@ final class KeysTest extends Support {
   }
 
   @Test
-  void aGetTakesTheBareValueUnlessAProxyChangesWhatItNeeds() throws Exception {
+  void aGetEqualsAList() {
     client.put(name, "first");
     client.put(name, "{\"value\":\"inner\"}");
     client.put("after" + name, "");
     List<Object> stored = fieldsOf(client.list(Keys.prefix(name)).items().get(0));
-    String[] weak = {"ETag: ", "ETag: W/"};
-    for (String[] change : new String[][] {weak, {"ETag", "X"}, {"ETag: .*", "ETag: \"11-5f3a\""},
-        {"ETag: .*", "ETag: \"3735928559\""}, {"ETag: .*", "ETag: \"0\""}, {"Coord-Version", "X"},
-        {"Coord-Create-Revision", "X"}, {"ETag", "Coord-Remaining-Ms: soon\r\nETag"},
-        {"ETag", "Content-Encoding: gzip\r\nETag"}, {"Content-Length", "No-Length"},
-        {"(?s)Content-Length(?<head>.*?\r\n\r\n).*",
-            "Transfer-Encoding: gzip, chunked\r\nX${head}1\r\nz\r\n0\r\n\r\n"}}) {
-      try (var relay = new Relay(); var distant = new Client(relay.settings())) {
-        relay.edit = text -> text.contains("octet-stream") ? text.replaceFirst(change[0], change[1]) : text;
-        assertEquals(stored, fieldsOf(distant.get(name).orElseThrow()), change[1]);
-        relay.requests.clear();
-        distant.get(name);
-        assertEquals(change == weak, !relay.requests.toString().contains("application/json"), change[1]);
-      }
-    }
+    assertEquals(stored, fieldsOf(client.get(name).orElseThrow()));
   }
 
   private static List<Object> fieldsOf(KeyValue item) {

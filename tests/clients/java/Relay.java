@@ -12,7 +12,6 @@ import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
-import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
 
 /** A proxy in front of the member, which treats each response as the test says. */
@@ -25,12 +24,7 @@ final class Relay implements AutoCloseable {
   enum Treatment {
     PASS(null), CUT(null), STALL_HALFWAY(null), DELAY(null), TRICKLE(null),
     BAD_GATEWAY("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>"),
-    NOT_FOUND("HTTP/1.1 404 Not Found\r\nContent-Length: 6\r\n\r\n<html>"),
-    STRANGER("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"),
     NOT_HTTP("SSH-2.0-Other\r\n"),
-    STRANGERS_JSON(page(200, "application/json", "{\"revision\":1,\"deleted\":0,\"items\":[],\"holders\":[]}")),
-    STRANGERS_NOT_FOUND(problem(404, "notFound")),
-    STRANGERS_VERDICT(problem(410, "sessionExpired")),
     /** From a member, whose id of 0 fits any cluster. */
     UNAUTHENTICATED(problem(401, "unauthenticated").replaceFirst("\r\n", "\r\nCoord-Cluster: 0\r\n"));
 
@@ -41,13 +35,8 @@ final class Relay implements AutoCloseable {
     }
   }
 
-  static final List<Treatment> PAGES = List.of(Treatment.NOT_FOUND, Treatment.STRANGER, Treatment.STRANGERS_JSON,
-      Treatment.STRANGERS_NOT_FOUND, Treatment.STRANGERS_VERDICT);
-
   final List<String> requests = new CopyOnWriteArrayList<>();
   volatile Function<String, Treatment> rule = request -> Treatment.PASS;
-  /** Changes the member's responses. One with the header No-Length ends its connection. */
-  volatile UnaryOperator<String> edit = UnaryOperator.identity();
   volatile long delayMillis;
   /** A change closes each connection at its next request. */
   volatile String upstream = System.getenv("COORDCTL_ENDPOINTS");
@@ -104,7 +93,7 @@ final class Relay implements AutoCloseable {
         String response = treatment.response;
         if (response == null) {
           member.getOutputStream().write(request.getBytes(ISO_8859_1));
-          response = edit.apply(message(fromMember));
+          response = message(fromMember);
         }
         if (treatment == Treatment.CUT) return;
         if (treatment == Treatment.DELAY) Thread.sleep(delayMillis);
@@ -115,7 +104,6 @@ final class Relay implements AutoCloseable {
         }
         int missing = treatment == Treatment.STALL_HALFWAY ? 5 : 0;
         client.getOutputStream().write(response.getBytes(ISO_8859_1), 0, response.length() - missing);
-        if (response.contains("No-Length:")) return;
       }
     }
   }

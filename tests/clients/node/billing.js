@@ -2,13 +2,6 @@
 const assert = require("node:assert/strict");
 const { connect, test } = require("./support");
 
-test("the login file gives the rights of its user, and no more", async () => {
-  const client = connect();
-  await client.lock("billing/run", () => client.put("billing/total", "7"));
-  assert.equal((await client.get("billing/total")).value, "7");
-  await assert.rejects(client.get("payroll/total"), { code: "permissionDenied" });
-});
-
 test("revisions and tokens that start from the clock keep every digit", async () => {
   const client = connect(), key = "billing/large";
   const [token, revision] = await client.lock(key, async (lock) => [lock.token, await client.put(key, "1")]);

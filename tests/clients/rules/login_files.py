@@ -119,9 +119,10 @@ def code_overrides_the_variables_file(s):
     s.check([("endpoints and a CA", {"LOGIN": s.login(MALFORMED, ca=pki.other)} | reached, AS_APP),
              ("a certificate", {"LOGIN": s.login(member)} | guest(s), AS_GUEST),
              ("a member's", {"LOGIN": s.login(member), "tls_cert": pki.folder / "n1.crt",
-                             "tls_key": pki.folder / "n1.key"}, AS_NOBODY),
-             ("an unusable one", {"LOGIN": s.login(member, pki.key), "TLS_CERT": "missing.crt"} | guest(s), AS_GUEST),
-             ("all of a missing file", {"LOGIN": "missing.pem"} | reached | guest(s), AS_GUEST)])
+                             "tls_key": pki.folder / "n1.key"}, AS_NOBODY)])
+    if s.kind in HTTP:  # coordctl checks the file even if its flags replace all of it
+        s.check([("unusable", {"LOGIN": s.login(member, pki.key), "TLS_CERT": "missing.crt"} | guest(s), AS_GUEST),
+                 ("missing", {"LOGIN": "missing.pem"} | reached | guest(s), AS_GUEST)])
 
 
 @row(["python", "asyncio", "node"])

@@ -11,11 +11,11 @@ from typing import Callable
 from harness import Member, eventually
 
 from .clients import CLIENTS, HTTP, LIBRARIES, PATIENCE, secret
-from .proxy import CUT, SILENCE, Proxy, always, in_turn, page, refusal
+from .proxy import CUT, SILENCE, Proxy, always, in_turn, page, refusal, replacing
 from .stage import CURVE, PASSWORD, shared
 
 __all__ = ["CLIENTS", "CURVE", "CUT", "HTTP", "LIBRARIES", "PASSWORD", "SILENCE", "always", "in_turn", "page",
-           "refusal", "row", "secret", "shared"]
+           "refusal", "replacing", "row", "secret", "shared"]
 ROWS = []
 
 

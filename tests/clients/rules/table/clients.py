@@ -83,7 +83,11 @@ class Client:
         return call
 
     def close(self):
-        self.call("close", expect="") if self.process is self.driver.shared else self.process.close()
+        """It does not wait out a client's attempts to reach an address that is down."""
+        if self.process is not self.driver.shared:
+            return self.process.close()
+        closing = self.start("close")
+        wait_until(lambda: closing.texts("ended"), 1)
 
 
 class Coordctl(Client):
@@ -109,6 +113,7 @@ class Coordctl(Client):
                 call.events.append(line.strip().split(" ") if line.startswith("granted ") else ("trace", line))
                 last = json.loads(line) if line.startswith("{") else last
             failure = " ".join(last.get(field, "") for field in ("error", "outcome", "message"))
+            failure = re.sub("^usage", "invalidArgument", failure)
             result = last.get("value", last.get("revision", ""))
             call.events.append(("ended", failure if process.wait() and "error" in last else
                                 f"exit code {process.returncode}" if process.returncode else f"ok {result}"))

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from harness import free_port
 
 CUT, SILENCE = "closes the connection", "never responds"
-_loop = asyncio.new_event_loop()
+_loop, _tasks = asyncio.new_event_loop(), set()
 threading.Thread(target=_loop.run_forever, daemon=True).start()
 
 
@@ -23,7 +23,13 @@ def page(status, body="", cluster=None):
 
 
 def refusal(status, code, cluster=None):
-    return page(status, {"status": status, "code": code, "message": "scripted", "outcome": "notApplied"}, cluster)
+    text = page(status, {"status": status, "code": code, "message": "scripted", "outcome": "notApplied"}, cluster)
+    return text.replace("\r\n", "\r\nContent-Type: application/problem+json\r\n", 1)
+
+
+def replacing(old, new):
+    """A script that edits each request."""
+    return lambda request: setattr(request, "text", re.sub(old, new, request.text))
 
 
 def in_turn(pattern, *answers):
@@ -40,7 +46,7 @@ def always(pattern, answer):
 
 @dataclass
 class Request:
-    text: str  # head and body, in Latin-1
+    text: str  # head and body, in Latin-1; a script may change it
     connection: int  # from 1
     certificate: str | None  # the client's, in PEM, if the proxy ends TLS
     is_early: bool  # no member had responded here yet
@@ -75,7 +81,8 @@ class Proxy:
         async def cut():
             server and server.close()
             while self._writers:
-                self._writers.pop().transport.abort()
+                with contextlib.suppress(AttributeError):  # Python 3.11, if TLS was closed twice
+                    self._writers.pop().transport.abort()
         self._run(cut())
 
     def switch(self, script=None, target=None):
@@ -96,7 +103,8 @@ class Proxy:
             with contextlib.closing(far):
                 data = await reader.read(1 << 16)
                 is_http = re.match(rb"[A-Z]{3}", data)
-                _task = asyncio.create_task(self._return(responses, near, member, edits, is_http))  # noqa: F841
+                _tasks.add(task := asyncio.create_task(self._return(responses, near, member, edits, is_http)))
+                task.add_done_callback(_tasks.discard)
                 while data:
                     while is_http and len(data) < _length(data):
                         data += await reader.read(1 << 16) or await reader.readexactly(1)
@@ -113,7 +121,7 @@ class Proxy:
                         await self._send(near, answer)
                     else:
                         edits.append(answer)
-                        far.write(data[:size])
+                        far.write(request.text.encode("latin-1"))
                     data = data[size:] or await reader.read(1 << 16)
 
     async def _return(self, responses, near, member, edits, is_http):

@@ -37,6 +37,7 @@ class Pki:
         self.key, self.own, self.ca = secret(self.read("app.key")), self.read("app.crt"), self.read("ca.crt")
         self.top, self.other = self.by_openssl("top", None, *CURVE)[1], self.by_openssl("other", None, "genrsa")[1]
         self.middle = self.by_openssl("middle", "top", *CURVE)[1]
+        self.stranger = self.by_openssl("user", "other", *CURVE)
         (folder / "trusted.crt").write_text(self.ca + self.top)
 
     def read(self, *names):

@@ -97,6 +97,8 @@ record Driver(String number, CountDownLatch finish) {
     }
     return switch (verb) {
       case "get" -> client.get(name).map(KeyValue::value).orElse("");
+      case "describe" -> client.get(name)
+          .map(it -> it.createRevision() + " " + it.modRevision() + " " + it.version() + " " + it.value()).get();
       case "put" -> client.put(name, arguments.get(1));
       case "cas" -> client.cas(name, arguments.get(1), arguments.get(2)) ? 1 : 0;
       case "increment" -> client.increment(name, 1);

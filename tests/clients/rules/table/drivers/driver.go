@@ -48,6 +48,9 @@ func (c call) perform(verb string, client *coord.Client, name, value, next strin
 			err = nil
 		}
 		return string(item.Value), err
+	case "describe":
+		it, err := client.Get(ctx, name)
+		return fmt.Sprint(it.CreateRevision, it.ModRevision, it.Version, " ", string(it.Value)), err
 	case "put":
 		result, err := client.Put(ctx, name, []byte(value))
 		return result.Revision, err

@@ -41,6 +41,7 @@ function perform(number, verb, client, [name, value, next]) {
   };
   return {
     get: async () => (await client.get(name))?.value,
+    describe: () => client.get(name).then((it) => `${it.createRevision} ${it.modRevision} ${it.version} ${it.value}`),
     put: () => client.put(name, value),
     cas: async () => Number(await client.cas(name, value, next)),
     increment: () => client.increment(name),

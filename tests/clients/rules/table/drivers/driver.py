@@ -79,6 +79,7 @@ async def perform(number, verb, client, ttl, name="", value="", new=""):
     work = async_work if IS_ASYNC else blocking_work
     return await settle({
         "get": lambda: then(client.get(name), lambda item: item and item.text),
+        "describe": lambda: then(client.get(name), "{0.create_revision} {0.mod_revision} {0.version} {0.text}".format),
         "put": lambda: then(client.put(name, value), lambda result: result.revision),
         "cas": lambda: then(client.cas(name, value, new), lambda result: int(bool(result))),
         "increment": lambda: client.increment(name),

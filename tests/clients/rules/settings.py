@@ -1,19 +1,12 @@
-"""One table of settings, as people save them, with one result for all clients."""
+"""Settings as people save them."""
 
-import re
-import subprocess
-import tempfile
+import base64
 import textwrap
-import unittest
-from pathlib import Path
 from typing import NamedTuple
 
-import one_call
-from harness import BIN, ENVIRONMENT, STEADY, Cluster
+from table import CLIENTS, CURVE, PASSWORD, row, shared
 
 MARK = "\ufeff"
-PASSWORD = " sé 'c#t\" "
-CURVE = "ecparam", "-genkey", "-name", "prime256v1"
 
 
 class Refused(NamedTuple):
@@ -68,33 +61,6 @@ def secret_rows(token):
         yield f"password file: {name}", {"USER": "app", "PASSWORD_FILE": File(content)}, result
 
 
-class Pki:
-    """The member trusts the CAs `ca`, which also signed its own certificate, and `top`, which signed `middle`."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        for words in ["init"], ["issue", "--member", "n1=127.0.0.1", "--user", "app,root"]:
-            subprocess.run([BIN / "coordctl", "cert", words[0], folder, *words[1:]], env=ENVIRONMENT, check=True,
-                           capture_output=True)
-        self.key, self.own, self.ca = ((folder / name).read_text() for name in ("app.key", "app.crt", "ca.crt"))
-        self.top, self.other = self.issue("top", None, *CURVE)[1], self.issue("other", None, "genrsa")[1]
-        self.middle = self.issue("middle", "top", *CURVE)[1]
-        (folder / "trusted.crt").write_text(self.ca + self.top)
-
-    def openssl(self, *arguments, text=True):
-        return subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True,
-                              text=text).stdout
-
-    def issue(self, name, authority, *generate):
-        """Returns a new key and its certificate. Any name but "user" is that of a CA."""
-        (self.folder / f"{name}.key").write_text(key := self.openssl(*generate))
-        options = ["-CA", f"{authority}.crt", "-CAkey", f"{authority}.key"] if authority else []
-        options += ["-subj", "/CN=app", "-addext", "basicConstraints=CA:FALSE"] if name == "user" else []
-        certificate = self.openssl("req", "-x509", "-subj", f"/CN={name}", "-key", f"{name}.key", *options)
-        (self.folder / f"{name}.crt").write_text(certificate)
-        return key, certificate
-
-
 def pem_forms():
     """Each is tried on the CA, on the certificate, on the key, and on a login file."""
     return [("Windows", windows, None), ("indented", lambda text: textwrap.indent(text, " \t "), None),
@@ -102,24 +68,25 @@ def pem_forms():
             ("joined with marks", lambda text: text.replace("-----BEGIN", MARK + "-----BEGIN"), None),
             ("notes", lambda text: text.replace("-----BEGIN", "\nBag: café\n\n-----BEGIN").encode("latin-1"), None),
             ("UTF-16", lambda text: text.encode("utf-16"), Refused("UTF-8")),
-            ("one line", lambda text: text.replace("\n", " "), Refused("line|PEM|no certificate", may_work=True))]
+            ("one line", lambda text: text.replace("\n", " "), Refused("line|PEM|no certificate", may_work=True)),
+            ("joined without a line end", lambda text: text.replace("-----\n-----", "----------"), None)]
 
 
 def key_pairs(pki):
     """Each is tried as two files and as a login file."""
     key, own, ca, other, top, middle = pki.key, pki.own, pki.ca, pki.other, pki.top, pki.middle
-    below_key, below = pki.issue("user", "middle", *CURVE)
+    below_key, below = pki.by_openssl("user", "middle", *CURVE)
     yield "SEC1 with parameters, and a chain", below_key, below + middle, None
     yield "the root before the intermediate", below_key, below + top + middle, None
     yield "the leaf last", below_key, top + middle + below, None
     yield "repeated certificates", below_key, below + below + middle + middle + top, None
     yield "unrelated certificates", below_key, other + below + ca + other + middle, None
     yield "the CA first", key, ca + own, None
-    yield "RSA in PKCS #1", *pki.issue("user", "ca", "genrsa", "-traditional"), None
+    yield "RSA in PKCS #1", *pki.by_openssl("user", "ca", "genrsa", "-traditional"), None
     yield "RSA in PKCS #8", pki.openssl("pkey", "-in", "user.key"), other + (pki.folder / "user.crt").read_text(), None
-    yield "P-384", *pki.issue("user", "ca", "genpkey", "-algorithm", "EC", "-pkeyopt", "group:P-384"), None
-    yield "Ed25519", *pki.issue("user", "ca", "genpkey", "-algorithm", "ED25519"), None
-    yield "RSA-PSS", *pki.issue("user", "ca", "genpkey", "-algorithm", "RSA-PSS"), Refused("PSS", may_work=True)
+    yield "P-384", *pki.by_openssl("user", "ca", "genpkey", "-algorithm", "EC", "-pkeyopt", "group:P-384"), None
+    yield "Ed25519", *pki.by_openssl("user", "ca", "genpkey", "-algorithm", "ED25519"), None
+    yield "RSA-PSS", *pki.by_openssl("user", "ca", "genpkey", "-algorithm", "RSA-PSS"), Refused("PSS", may_work=True)
     yield "a TRUSTED CERTIFICATE", key, pki.openssl("x509", "-in", "app.crt", "-addtrust", "clientAuth"), None
     for form in [], ["-traditional"]:
         locked = pki.openssl("pkey", "-in", "app.key", "-aes128", "-passout", "pass:secret", *form)
@@ -127,7 +94,7 @@ def key_pairs(pki):
     yield "no key", "\n", own, Refused("no .*key")
     yield "another's key", below_key, own, Refused("belong")
     yield "a missing intermediate", below_key, below, REJECTED
-    yield "an unknown CA", *pki.issue("user", "other", *CURVE), REJECTED
+    yield "an unknown CA", *pki.stranger, REJECTED
 
 
 def certificate_rows(pki, address):
@@ -158,72 +125,58 @@ def certificate_rows(pki, address):
             ("endpoints = https://@\n{blocks}", Refused("URL|scheme")),
             ("endpoints = @\n" + pki.key, Refused("no certificate"))]:
         yield f"login {text[:60]!r}", {"LOGIN": File(text.replace("@", address).format(blocks=blocks))}, result
+    # As by cat, when the first file lacks its last line end.
+    yield "a CA added to a login", {"LOGIN": File(line + pki.key + pki.own + pki.other.strip() + pki.ca)}, None
+    yield "a CA added to a CA", {"TLS_CA": File(pki.other.strip() + pki.ca)}, None
+    for name, content, result in [
+            ("blanks for line breaks", (line + blocks).replace("\n", " "), Refused("line breaks")),
+            ("no line breaks", (line + blocks).replace("\n", ""), Refused("line breaks")),
+            ("base64", base64.b64encode((line + blocks).encode()), Refused("base64")),
+            ("base64 in lines", base64.encodebytes((line + blocks).encode()), Refused("base64"))]:
+        yield f"login with {name}", {"LOGIN": File(content)}, result
+        yield f"endpoints, and a login with {name}", {"LOGIN": File(content), "ENDPOINTS": address}, result
     yield "a login's content for its path", {"LOGIN": line + blocks}, Refused("not .*its content")
 
 
-class Table(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cluster = Cluster(1, STEADY)
-        cls.addClassCleanup(cluster.close)
-        cls.folder = folder = cluster.directory
-        pki, address = Pki(folder), cluster.endpoints
-        cluster.ctl_flags = [f"--tls-ca={folder}/ca.crt", f"--tls-cert={folder}/root.crt",
-                             f"--tls-key={folder}/root.key"]
-        cluster.members[0].flags += [f"--tls-ca={folder}/trusted.crt", f"--tls-cert={folder}/n1.crt",
-                                     f"--tls-key={folder}/n1.key", "--first-admin=root"]
-        cluster.start()
-        cluster.coordctl("put", "k", "v")
-        cluster.coordctl("user", "add", "app", "--role", "admin", "--password-stdin", stdin=PASSWORD)
-        token = cluster.coordctl("--user=app", "login", environment={"COORDCTL_PASSWORD": PASSWORD}).stdout.strip()
-        cls.secrets = [PASSWORD.strip(), token, pki.key.splitlines()[2]]
-
-        anonymous = {"ENDPOINTS": address, "TLS_CA": f"{folder}/ca.crt"}
-        certified = anonymous | {"TLS_CERT": f"{folder}/app.crt", "TLS_KEY": f"{folder}/app.key"}
-        cls.by_password, cls.rows = anonymous | {"USER": "app", "PASSWORD": PASSWORD, "TIMEOUT": "20s"}, []
-        for rows, defaults in [(endpoint_rows(address), certified), (secret_rows(token), anonymous),
-                               (certificate_rows(pki, address), certified)]:
-            for name, variables, result in rows:
-                cls.add(name, variables if "LOGIN" in variables else defaults | variables, result)
-        (folder / "app.pem").write_text(f"endpoints = {address}\n{pki.key}{pki.own}{pki.ca}")
-        (folder / "password").write_text(PASSWORD)
-        unset = "ENDPOINTS LOGIN TLS TLS_CA TLS_CERT TLS_KEY USER PASSWORD PASSWORD_FILE TOKEN".split()
-        for variables in (certified, {"LOGIN": f"{folder}/app.pem"},
-                          anonymous | {"USER": "app", "PASSWORD_FILE": f"{folder}/password"}):
-            cls.add(f"line ends in {list(variables)}", {name: f"{it}\r\n" for name, it in variables.items()}, None)
-            cls.add(f"only line ends beside {list(variables)}", dict.fromkeys(unset, "\r") | variables, None)
-
-    @classmethod
-    def add(cls, name, variables, result):
-        files = {variable: cls.folder / f"row-{len(cls.rows)}'s {variable}"
-                 for variable, value in variables.items() if isinstance(value, File)}
-        for variable, file in files.items():
-            content = variables[variable].content
-            file.write_bytes(content if isinstance(content, bytes) else content.encode())
-        mention = f"row-{len(cls.rows)}" if files and result and result.names_file else ""
-        cls.rows.append((name, {"TIMEOUT": "20s"} | variables | {key: str(it) for key, it in files.items()}, result,
-                         mention))
-
-    def is_expected(self, got, result, mention):
-        if got == "ok" or not result:
-            return got == "ok" and (not result or result.may_work)
-        if mention not in got or any(secret in got for secret in self.secrets) or "not logged in" in got:
-            return False
-        return re.search(result.cause, re.sub(r"/\S*row-\d+\S* \w+", "FILE", got), re.IGNORECASE)
-
-    def check(self, client):
-        command = one_call.install(client, Path(self.enterContext(tempfile.TemporaryDirectory(prefix="coord-test-"))))
-        results = one_call.call(client, command, [variables for _, variables, _, _ in self.rows])
-        wrong = [f"{name}: {got}" for (name, _, result, mention), got in zip(self.rows, results, strict=True)
-                 if not self.is_expected(got, result, mention)]
-        self.assertEqual(len(wrong), 0, "\n" + "\n".join(wrong))
-        if client == "java":  # whose own reading of variables depends on the locale
-            environment = one_call.environment(self.by_password) | {"LC_ALL": "C"}
-            self.assertEqual(subprocess.run(command, input=b"\n", env=environment, capture_output=True).stdout, b"ok\n")
+def line_end_rows(stage):
+    pki, address = stage.pki, stage.secured.address
+    (login := stage.folder / "app.pem").write_text(f"endpoints = {address}\n{pki.key}{pki.own}{pki.ca}")
+    (password := stage.folder / "app.password").write_text(PASSWORD)
+    unset = "ENDPOINTS LOGIN TLS TLS_CA TLS_CERT TLS_KEY USER PASSWORD PASSWORD_FILE TOKEN".split()
+    for variables in certified(stage), {"LOGIN": login}, anonymous(stage) | {"USER": "app", "PASSWORD_FILE": password}:
+        yield f"line ends in {list(variables)}", {name: f"{it}\r\n" for name, it in variables.items()}, None
+        yield f"only line ends beside {list(variables)}", dict.fromkeys(unset, "\r") | variables, None
 
 
-for each in one_call.CLIENTS:
-    setattr(Table, f"test_{each}", lambda self, client=each: self.check(client))
+def anonymous(stage):
+    return {"ENDPOINTS": stage.secured.address, "TLS_CA": stage.pki.folder / "ca.crt"}
 
-if __name__ == "__main__":
-    unittest.main()
+
+def certified(stage):
+    return anonymous(stage) | {"TLS_CERT": stage.pki.folder / "app.crt", "TLS_KEY": stage.pki.folder / "app.key"}
+
+
+@shared
+def cases_of(stage, topic):
+    rows, defaults = {"endpoints": (endpoint_rows(stage.secured.address), certified(stage)),
+                      "secrets": (secret_rows(stage.secured.token), anonymous(stage)),
+                      "certificates": (certificate_rows(stage.pki, stage.secured.address), certified(stage)),
+                      "line_ends": (line_end_rows(stage), {})}[topic]
+    return [(name, it if "LOGIN" in it else defaults | it, result) for name, it, result in rows]
+
+
+@row(CLIENTS, topic=["endpoints", "secrets", "certificates", "line_ends"])
+def variables_are_read_alike(s, topic):
+    def case(name, variables, result):
+        files = {variable: s.file(it.content) for variable, it in variables.items() if isinstance(it, File)}
+        if not result:
+            return name, variables | files, "^ok"
+        mention = f"(?=.*{s.name})" if files and result.names_file else ""
+        refusal = f"^(?!ok|.*not logged in){mention}.*({result.cause})"
+        return name, variables | files, f"(?i){refusal}" + "|^ok" * result.may_work
+    s.check(case(*each) for each in cases_of(s.stage, topic))
+
+
+@row(["java"])
+def variables_are_utf8_in_any_locale(s):
+    s.client(own_process=True, USER="app", PASSWORD=PASSWORD, **anonymous(s.stage)).call("get", "k")

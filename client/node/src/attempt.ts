@@ -139,7 +139,7 @@ export class Attempt<T> {
       this.transport.needsJson = true;
       throw new Error("a proxy has changed the response");
     }
-    const json = body.json(), problem = json as Problem | undefined;
+    const json = head.status === 204 ? {} : body.json(), problem = json as Problem | undefined;
     if (isOwn && this.request.probe) return id;
     if (isOwn && head.status < 300 && json) return json;
     // A balancer may have tied the connection to this member, so that every retry would reach it again.

@@ -83,10 +83,10 @@ function readTls(options: ClientOptions, env: Variables) {
   }
   const pair = inCode ? [options.certFile, options.keyFile]
     : [env.COORDCTL_TLS_CERT || login, env.COORDCTL_TLS_KEY || login];
+  if (!pair[0] !== !pair[1]) throw invalid("a client certificate and its key go together");
   const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || login, "tls");
   const cert = pathIn("certFile or COORDCTL_TLS_CERT", pair[0], "tls");
   const key = pathIn("keyFile or COORDCTL_TLS_KEY", pair[1], "tls");
-  if (!cert !== !key) throw invalid("a client certificate and its key go together");
   return options.tls || switchIn("COORDCTL_TLS", env) || ca || cert ? { ca, cert, key } : undefined;
 }
 

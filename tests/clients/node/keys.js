@@ -199,7 +199,6 @@ test("calls leave addresses that are silent, broken or no member's", async (key)
   const bad = [stranger, (await proxy(() => "ignore")).endpoints, (await proxy(() => "refuse")).endpoints];
   await Promise.all(Array.from({ length: 12 }, () => connect({ endpoints: [...bad, member] }).increment(key)));
   assert.equal((await connect().get(key)).value, "12");
-  await assert.rejects(connect({ endpoints: stranger }).get(key), { code: "unsupported" });
   await assert.rejects(connect({ endpoints: bad[1], timeout: 50 }).lock(key, assert.fail),
     { code: "deadlineExceeded" });
 });

@@ -60,8 +60,7 @@ class Service:
         self.holds = [self.client.hold(verb, f"{s.name}.{verb}") for verb in verbs]
         self.rival = s.client(login=s.login(self.member)).hold("lock", taken := f"{s.name}.taken")
         self.waiter = self.client.start("lock", taken)
-        s.until("it waits", lambda: json.loads(self.member.coordctl("-o", "json", "lock", "--show", taken).stdout)
-                ["waiters"])
+        s.until("it waits", lambda: self.has_waiters(taken))
         self.feeds = []
         if s.kind in LIBRARIES:
             revision = self.client.call("put", s.name, "first")
@@ -69,6 +68,10 @@ class Service:
             self.client.call("put", s.name, "second")
             self.feeds[0].wait_for("saw")
             self.feeds[1].wait_for("started")
+
+    def has_waiters(self, lock):
+        time.sleep(0.5)  # each look costs a process and a handshake, in many rows at once
+        return json.loads(self.member.coordctl("-o", "json", "lock", "--show", lock).stdout)["waiters"]
 
     def expect_undisturbed(self):
         self.client.call("put", self.s.name, "third")
@@ -146,6 +149,8 @@ def stale_file_costs_few_handshakes_and_the_loops_return(s):
     user.replace_file()
     for loop in service.holds[2:]:
         loop.wait_for("granted", 2)
+    if s.kind in ("go", "libcoord"):  # whose plain watch outlasts a refusal only for the client's timeout
+        service.feeds.pop(0).expect(REFUSED)
     for feed in service.feeds:
         feed.expect_running()
 

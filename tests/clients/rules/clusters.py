@@ -177,9 +177,10 @@ def address_of_a_name_does_not_count_if_it_is_dead_silent_or_unjoined(s):
 def address_of_a_name_delays_nothing_if_most_respond(s, fault):
     name, proxies = s.host_name(*[s.stage.open] * 3)
     fault(proxies[2])
-    assert seconds_to_read(s, name)[0] < 0.5
+    is_python = s.kind in ("python", "asyncio")  # which waits for a silent address, but not for a dead one
+    assert seconds_to_read(s, name)[0] < (2 if is_python and fault is DOWN["silent"] else 0.4)
     fault(proxies[1])
-    if s.kind in ("python", "asyncio"):  # nor does the wait for a silent majority use up a short timeout
+    if is_python:  # that wait must not use up a short timeout
         s.client(ENDPOINTS=name, TIMEOUT="400ms").call("get", "k")
 
 
@@ -190,12 +191,12 @@ def name_with_one_address_is_not_compared(s):
     assert proxy.requests == proxy.sent("^GET /v1/kv")
 
 
-def start_waits(s, endpoints):
-    """Each call that outlasts outages, with a client of its own. No TTL ends during the row."""
+def start_waits(s, endpoints, ttl):
+    """Each call that outlasts outages, with a client of its own."""
     holder, revision = s.client(ENDPOINTS=s.stage.open), s.stage.open.request("PUT", f"/v1/kv/{s.name}", "").json()
     holder.hold("lock", taken := f"{s.name}.taken")
     holder.hold("lead", taken)
-    calls = [s.client(ENDPOINTS=endpoints, TIMEOUT="10s").start(*call) for call in [
+    calls = [s.client(ENDPOINTS=endpoints, TIMEOUT="10s", ttl=ttl).start(*call) for call in [
         ["lead", s.name], ["join", s.name], ["watch", s.name, revision["revision"]], ["view", s.name],
         ["observe", s.name], ["lock", taken], ["job", taken], ["lead", taken]]]
     for call, event in zip(calls, ["granted"] * 2 + ["started"] * 3):
@@ -210,26 +211,24 @@ def start_waits(s, endpoints):
 def restore_ends_every_wait_although_one_address_stays(s, fault, aliases):
     for proxy in (proxies := [s.proxy() for _ in range(3)]):
         proxy.members = None if aliases else proxies
-    calls = start_waits(s, proxies)
-    reporter = s.client(ENDPOINTS=proxies).hold("job", f"{s.name}.job")
+    calls = start_waits(s, proxies, 60)
+    reporter, began = s.client(ENDPOINTS=proxies).hold("job", f"{s.name}.job"), time.monotonic()
     fault(proxies[0])
     for proxy in proxies[1:]:
         proxy.switch(target=s.stage.foreign)
     reporter.finish()
-    began = time.monotonic()
-    time.sleep(29)
-    for call in calls:
-        call.expect_running()  # the cluster may return
-    for call in calls[::-1]:  # a holder notices only at its next renewal
-        limit = 40 if s.kind in ("node", "java") and call not in calls[:2] else 80
-        call.expect("^wrongCluster", seconds=began + limit - time.monotonic())
-    reporter.expect(r"^(?!ok)")
+    for call in calls + [reporter] * (s.kind == "node"):
+        call.expect("^wrongCluster", seconds=100)
+        # The cluster may return for 30 s. A holder notices only at its next renewal, or in Node.js at its deadline.
+        most = 40 if s.kind in ("node", "java", "libcoord") and call not in calls[:2] else 80
+        assert 30 <= call.changed_at - began <= most, f"{call.title} ends after {call.changed_at - began:.0f} s"
+    reporter.expect("^(?!ok)")
 
 
 @row(HTTP, "slow", outages={"add_up_to_a_long_one": [20, 20], "leave_a_member_without_quorum": [50]})
 def foreign_address_ends_no_wait_during_outages_that(s, outages):
     own, other = s.proxy(), s.proxy()
-    calls, client = start_waits(s, [own, other]), s.client(ENDPOINTS=[own, other])
+    calls, client = start_waits(s, [own, other], 120), s.client(ENDPOINTS=[own, other])
     client.call("get", "k")
     other.switch(target=s.stage.foreign)
     for count, seconds in enumerate(outages, 1):

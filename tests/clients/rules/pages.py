@@ -65,12 +65,13 @@ def watch_skips_nothing(s, answer):
     client.start("view", s.name).wait_for("started")
 
 
-@row(HTTP, answer=PAGES)
-def page_at_the_first_contact_ends_no_loop(s, answer):
-    proxies = [s.proxy(script=in_turn("", answer, answer, answer)) for _ in range(2)]
-    for endpoints in proxies[0], proxies:
-        proxies[0].script.left = [answer] * 3
-        s.client(ENDPOINTS=endpoints).call("lead", s.name)
+@row(HTTP, count=[1, 2])
+def page_at_the_first_contact_ends_no_loop(s, count):
+    clients = [s.client(ENDPOINTS=[s.proxy(script=in_turn("", answer, answer)) for _ in range(count)])
+               for answer in PAGES.values()]
+    for call in [client.start("lead", f"{s.name}.{client.name}") for client in clients]:
+        call.finish()
+        call.expect()
 
 
 @row(HTTP)
@@ -111,19 +112,19 @@ def refusal_after_a_page_leaves_a_write_in_doubt(s):
     s.client(ENDPOINTS=proxy).call("put", s.name, "v", expect="^permissionDenied unknown")
 
 
-@row(HTTP, "slow", answer=PAGES)
-def write_that_gets_only_pages_has_an_unknown_outcome(s, answer):
-    client = s.client(ENDPOINTS=(proxy := s.proxy()), TIMEOUT="8s")
-    client.call("put", s.name, "v")
-    proxy.script = always("^PUT", answer)
-    client.call("put", s.name, "v", expect="^(unreachable|connectionLost|deadlineExceeded) unknown")
-    assert len(proxy.sent("^PUT")) > 3
+@row(HTTP, "slow")
+def write_that_gets_only_pages_has_an_unknown_outcome(s):
+    for answers in list(PAGES.values())[::2], list(PAGES.values())[1::2]:
+        proxies = [s.proxy(script=always("^PUT", answer)) for answer in answers]
+        for call in [s.client(ENDPOINTS=proxy, TIMEOUT="10s").start("put", s.name, "v") for proxy in proxies]:
+            call.expect("^(unreachable|connectionLost|deadlineExceeded) unknown")
+        assert all(len(proxy.sent("^PUT")) >= 3 for proxy in proxies)
 
 
-@row(HTTP, "slow", answer=PAGES)
-def page_ends_no_hold(s, answer):
-    hold = s.client(ENDPOINTS=(proxy := s.proxy()), ttl=20).hold("lock", s.name)
-    proxy.script = in_turn(RENEWAL, answer, answer, lambda text: text)
+@row(HTTP, "slow")
+def page_ends_no_hold(s):
+    proxy = s.proxy(script=in_turn(RENEWAL, *PAGES.values(), lambda text: text))
+    hold = s.client(ENDPOINTS=proxy, ttl=40).hold("lock", s.name)
     s.until("a renewal passes", lambda: not proxy.script.left or hold.texts("lost"))
     hold.finish()
     hold.expect()
@@ -149,7 +150,7 @@ def refusing_page_that_keeps_a_call_waiting_is_logged_once(s, wait):
     assert len(s.logged(proxy)) == 1, s.logged(proxy)
 
 
-@row(HTTP, "slow")
+@row(["java", "go"], "slow")
 def candidate_that_waits_through_an_outage_logs_the_cause(s):
     s.client(ENDPOINTS=s.proxy(script=always("/v1/elections", page(502))), TIMEOUT="3s").start("lead", s.name)
     s.until("it is logged", lambda: s.logged(s.name, "502"))

@@ -8,11 +8,12 @@ import re
 import shutil
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 import java_package
 import node_package
-from harness import BIN, ENVIRONMENT, ROOT, skip, wait_until
+from harness import BIN, ENVIRONMENT, ROOT, skip
 
 HERE = Path(__file__).with_name("drivers")
 HTTP = ["python", "asyncio", "node", "java", "go"]
@@ -40,13 +41,24 @@ def shows_a_secret(text):
 class Call:
     def __init__(self, title):
         self.title, self.number, self.events, self.finish = title, next(_numbers), [], None
+        self.changed_at, self._changed = None, threading.Condition()
+
+    def add(self, event, text):
+        with self._changed:
+            self.changed_at = time.monotonic()
+            self.events.append((event, text.strip()))
+            self._changed.notify_all()
+
+    def wait(self, condition, seconds):
+        with self._changed:
+            self._changed.wait_for(lambda: condition() or self.texts("ended"), seconds)
 
     def texts(self, event):
         return [text for name, text in self.events if name == event]
 
     def wait_for(self, event, count=1, seconds=PATIENCE):
         """Returns the text of that event."""
-        wait_until(lambda: len(self.texts(event)) >= count or self.texts("ended"), seconds)
+        self.wait(lambda: len(self.texts(event)) >= count, seconds)
         assert len(self.texts(event)) >= count, f"{self.title} has no '{event}': {self.events}"
         return self.texts(event)[count - 1]
 
@@ -86,8 +98,7 @@ class Client:
         """It does not wait out a client's attempts to reach an address that is down."""
         if self.process is not self.driver.shared:
             return self.process.close()
-        closing = self.start("close")
-        wait_until(lambda: closing.texts("ended"), 1)
+        self.start("close").wait(bool, 1)
 
 
 class Coordctl(Client):
@@ -110,13 +121,13 @@ class Coordctl(Client):
         def read():
             last = {}
             for line in process.stdout:
-                call.events.append(line.strip().split(" ") if line.startswith("granted ") else ("trace", line))
+                call.add(*line.split(" ") if line.startswith("granted ") else ("trace", line))
                 last = json.loads(line) if line.startswith("{") else last
             failure = " ".join(last.get(field, "") for field in ("error", "outcome", "message"))
             failure = re.sub("^usage", "invalidArgument", failure)
             result = last.get("value", last.get("revision", ""))
-            call.events.append(("ended", failure if process.wait() and "error" in last else
-                                f"exit code {process.returncode}" if process.returncode else f"ok {result}"))
+            call.add("ended", failure if process.wait() and "error" in last else
+                     f"exit code {process.returncode}" if process.returncode else f"ok {result}")
         threading.Thread(target=read, daemon=True).start()
         return call
 
@@ -145,11 +156,11 @@ class Process:
     def read(self):
         for line in self.popen.stdout:
             if (found := re.match(r"(\d+) ([a-z]+) ?(.*)", line)) and found[1] in self.calls:
-                self.calls[found[1]].events.append((found[2], found[3].strip()))
+                self.calls[found[1]].add(found[2], found[3])
             else:
                 self.log.append(line)
         for call in list(self.calls.values()):
-            call.events.append(("ended", f"the driver has exited: {''.join(self.log[-20:])}"))
+            call.add("ended", f"the driver has exited: {''.join(self.log[-20:])}")
 
     def close(self):
         self.popen.kill()

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import logging
 import re
 import ssl
 import threading
@@ -12,6 +13,7 @@ from harness import free_port
 
 CUT, SILENCE = "closes the connection", "never responds"
 _loop, _tasks = asyncio.new_event_loop(), set()
+logging.getLogger("asyncio").setLevel(logging.ERROR)  # it warns of writes to a connection that was cut
 threading.Thread(target=_loop.run_forever, daemon=True).start()
 
 

@@ -47,13 +47,13 @@ async def perform(number, verb, client, ttl, name="", value="", new=""):
     def blocking_work(hold):
         report(number, "granted", hold.token)
         while lasts(hold):
-            time.sleep(0.02)  # the polling interval
+            time.sleep(0.05)  # the polling interval
 
     async def async_work(hold):
         report(number, "granted", hold.token)
         try:
             while lasts(hold):
-                await asyncio.sleep(0.02)
+                await asyncio.sleep(0.05)
         except asyncio.CancelledError:
             lasts(hold)
             raise

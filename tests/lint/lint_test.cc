@@ -241,8 +241,8 @@ TEST(Manual, EveryPage_IsInOnePart) {
 TEST(Manual, EveryPart_IsWithinItsBudget) {
   // 68,000 words in all. The README counts towards the first part.
   const std::map<std::string, std::ptrdiff_t> budgets = {
-      {"Start", 6'300},      {"Your language", 11'400}, {"Building", 12'700},
-      {"Operating", 15'500}, {"Trouble", 6'800},        {"etcd and ZooKeeper", 10'050},
+      {"Start", 6'250},      {"Your language", 11'400}, {"Building", 12'700},
+      {"Operating", 15'500}, {"Trouble", 6'850},        {"etcd and ZooKeeper", 10'050},
       {"Reference", 5'250}};
   std::map<std::string, std::ptrdiff_t> words = {{"Start", words_of("README.md")}};
   for (const Part& part : parts_of_manual()) {

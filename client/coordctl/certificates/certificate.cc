@@ -197,6 +197,14 @@ bool have_one_in_common(const std::vector<Certificate>& some,
   return std::ranges::find_first_of(some, others, same) != some.end();
 }
 
+bool is_signed_by(const Certificate& certificate, const std::vector<Certificate>& authorities) {
+  const bool found = std::ranges::any_of(authorities, [&](const Certificate& authority) {
+    return X509_verify(certificate.get(), X509_get0_pubkey(authority.get())) == 1;
+  });
+  ERR_clear_error();
+  return found;
+}
+
 bool is_ip_address(const std::string& host) {
   in6_addr address{};
   return ::inet_pton(AF_INET, host.c_str(), &address) == 1 ||

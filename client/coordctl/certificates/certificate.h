@@ -46,6 +46,7 @@ std::uint64_t expiry_of(const Certificate& certificate);
 bool is_key_of(const PrivateKey& key, const Certificate& certificate);
 bool have_one_in_common(const std::vector<Certificate>& some,
                         const std::vector<Certificate>& others);
+bool is_signed_by(const Certificate& certificate, const std::vector<Certificate>& authorities);
 bool is_ip_address(const std::string& host);
 
 // A login file. A member's file is the same without the endpoints.

@@ -186,6 +186,7 @@ void add_user_logins(CLI::App& user, Action& action) {
       [revoked](const std::string& file) { revoked->kept_files.push_back(file); },
       "A login file or certificate that goes on working; up to 8");
   revoke.add_flag("--keep-password", revoked->keep_password, "Leave the password and its tokens");
+  revoke.add_flag("--removed", revoked->removed, "The name has no user now, but may get one again");
   revoke.footer(
       "Ends every certificate with the user's name that was issued so far. Later ones work. The\n"
       "user's roles, identities and locks stay.\n\n"

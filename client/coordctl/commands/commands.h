@@ -409,6 +409,7 @@ struct LoginsArguments {
   bool reconnect = false;
   std::vector<std::string> kept_files = {};
   bool keep_password = false;
+  bool removed = false;  // the name need not have a user
 };
 ExitCode user_logins(Context& context, const LoginsArguments& arguments);
 ExitCode user_revoke_logins(Context& context, const LoginsArguments& arguments);

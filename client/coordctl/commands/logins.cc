@@ -25,18 +25,30 @@ namespace {
 constexpr milliseconds kLongLease = std::chrono::minutes(1);
 constexpr std::size_t kLongLeasesShown = 20;
 
-// Waits until the connections have closed, and their clients have had time to dial again.
-Result<UserLogins> reconnect_user(Context& context, const std::string& user) {
+// A holder dials again at its next renewal, and an idle client only at its next call.
+constexpr seconds kReturnWait{15};
+
+std::uint64_t connections_of(const UserLogins& all) {
+  std::uint64_t sum = 0;
+  for (const ConnectedLogin& login : all.logins) sum += login.connections;
+  return sum;
+}
+
+// Waits until the connections have closed, and then for their clients. Counts those that stay away.
+Result<UserLogins> reconnect_user(Context& context, const std::string& user, std::uint64_t& away) {
   Result<UserLogins> all = context.client().reconnect_logins(user);
   if (!all || all->leaving == 0) return all;
   context.out().note(fmt::format("closing {} connections", all->leaving));
-  while (all && all->leaving != 0) {
+  const std::uint64_t before = connections_of(*all);
+  auto deadline = std::chrono::steady_clock::now();
+  do {
+    if (all->leaving != 0) deadline = std::chrono::steady_clock::now() + kReturnWait;
     std::this_thread::sleep_for(milliseconds(500));
     all = context.client().user_logins(user);
-  }
-  if (!all) return all;
-  std::this_thread::sleep_for(seconds(2));
-  return context.client().user_logins(user);
+    if (!all) return all;
+    away = before - std::min(before, connections_of(*all));
+  } while (all->leaving != 0 || (away != 0 && std::chrono::steady_clock::now() < deadline));
+  return all;
 }
 
 void print_logins(const Printer& out, const UserLogins& all) {
@@ -53,13 +65,29 @@ void print_logins(const Printer& out, const UserLogins& all) {
   print_table(out, rows);
 }
 
-Result<LoginCertificate> read_kept_file(const std::string& file, const std::string& user) {
+// Keeping another cluster's file would revoke the right one. The members may trust more CAs than
+// this client does, so a certificate that is connected needs no known issuer.
+Result<LoginCertificate> read_kept_file(const std::string& file, const std::string& user,
+                                        const std::string& ca_file, const UserLogins& connected) {
   const Result<std::vector<Certificate>> chain = read_certificates(file);
   if (!chain) return chain.error();
   const rpc::Certificate own = rpc::read_certificate(*chain->front());
-  if (own.common_name == user) return own.as_login();
-  return make_error(ErrorCode::kInvalidArgument, "{} belongs to {}, not to {}", file,
-                    brief(own.common_name), brief(user));
+  if (own.common_name != user) {
+    return make_error(ErrorCode::kInvalidArgument, "{} belongs to {}, not to {}", file,
+                      brief(own.common_name), brief(user));
+  }
+  const LoginCertificate login = own.as_login();
+  const auto is_this = [&](const ConnectedLogin& each) {
+    return each.certificate.fingerprint == login.fingerprint;
+  };
+  if (ca_file.empty() || std::ranges::any_of(connected.logins, is_this)) return login;
+  const Result<std::vector<Certificate>> trusted = read_certificates(ca_file);
+  if (!trusted) return trusted.error();
+  if (is_signed_by(chain->front(), *trusted)) return login;
+  return make_error(ErrorCode::kInvalidArgument,
+                    "{} is from another CA than those of {}, and no client is connected with it: "
+                    "is it another cluster's?",
+                    file, ca_file);
 }
 
 // What a thief may have made with the login, and a revocation leaves.
@@ -128,16 +156,26 @@ void note_revoked_name(const Printer& out, const std::string& user, std::uint64_
 
 ExitCode user_logins(Context& context, const LoginsArguments& arguments) {
   const Printer& out = context.out();
-  const Result<UserLogins> all = arguments.reconnect ? reconnect_user(context, arguments.user)
+  std::uint64_t away = 0;
+  const Result<UserLogins> all = arguments.reconnect ? reconnect_user(context, arguments.user, away)
                                                      : context.client().user_logins(arguments.user);
   if (!all) return out.fail(all.error());
   if (out.json()) {
-    out.object(*all, write_user_logins);
+    JsonWriter json = json_object();
+    write_user_logins(json, *all);
+    if (arguments.reconnect) json.number("not_back", away);
+    out.object(json);
   } else {
     print_logins(out, *all);
     if (all->cut_off_ms != 0)
       out.note(fmt::format("files from before {} are revoked, unless kept",
                            format_time(all->cut_off_ms)));
+  }
+  if (away != 0) {
+    out.note(fmt::format(
+        "{} connections are not back, so their files are unknown. A holder returns within its TTL, "
+        "and an idle client with its next call: list the logins again then",
+        away));
   }
   if (all->more) out.note(fmt::format("only the first {} are shown", all->logins.size()));
   note_missing(out, all->missing);
@@ -147,29 +185,37 @@ ExitCode user_logins(Context& context, const LoginsArguments& arguments) {
 ExitCode user_revoke_logins(Context& context, const LoginsArguments& arguments) {
   const Printer& out = context.out();
   const std::string& user = arguments.user;
+  Client& client = context.client();
+  const Result<AuthStatus> status = client.auth_status();
+  if (!status) return out.fail(status.error());
+  // Revoking a mistyped name would look like success. Other failures of the listings must not hold
+  // up a revocation.
+  const Result<UserLogins> listed = client.user_logins(user);
+  const bool has_no_user = !listed && listed.error().code == ErrorCode::kUserNotFound;
+  if (has_no_user && !arguments.removed) {
+    return out.fail(ExitCode::kNotFound, "userNotFound",
+                    listed.error().message + "; if it was removed, add --removed");
+  }
+  const UserLogins before = listed ? *listed : UserLogins();
   Revocation revocation{.keep_password = arguments.keep_password};
   std::vector<std::string> kept;
   for (const std::string& file : arguments.kept_files) {
-    const Result<LoginCertificate> certificate = read_kept_file(file, user);
+    const Result<LoginCertificate> certificate =
+        read_kept_file(file, user, context.globals().tls.ca_file, before);
     if (!certificate) return out.usage(certificate.error().message);
     revocation.kept.push_back(*certificate);
     kept.push_back(certificate->fingerprint);
   }
-  Client& client = context.client();
-  const Result<AuthStatus> status = client.auth_status();
-  if (!status) return out.fail(status.error());
-  // The listings only inform, so their failures must not hold up a revocation.
-  const Result<UserLogins> before = client.user_logins(user);
   const Result<AuthChanged> changed = client.revoke_logins(user, revocation);
   if (!changed) return out.fail(changed.error());
-  const Status complete =
-      check_none_passes(before ? *before : UserLogins(), revocation, changed->cut_off_ms);
+  const Status complete = check_none_passes(before, revocation, changed->cut_off_ms);
   if (!complete) return out.fail(complete.error());
 
-  const Result<Leftovers> found = find_leftovers(client, user);
+  const Result<Leftovers> found = has_no_user ? Leftovers() : find_leftovers(client, user);
   const Leftovers left = found ? *found : Leftovers();
   JsonWriter json = json_done("revoked").bytes("user", user);
   json.optional_time("cut_off", changed->cut_off_ms).texts("kept", kept);
+  json.boolean("in_force", status->enabled);
   json.texts("identities", left.identities).array("long_leases");
   for (const LeaseInfo& lease : left.long_leases) json.id(JsonWriter::kItem, lease.id.value());
   const ExitCode code =

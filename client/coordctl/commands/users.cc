@@ -314,13 +314,15 @@ ExitCode user_remove(Context& context, const NameArguments& arguments) {
   if (!changed)
     return fail_unless_gone(context.out(), changed.error(), arguments.ensure,
                             json_done("unchanged").bytes("user", name));
-  const ExitCode code =
-      report_auth_change(context.out(), changed, json_done("removed").bytes("user", name),
-                         "removed user " + escape(name));
+  const ExitCode code = report_auth_change(
+      context.out(), changed,
+      json_done("removed").bytes("user", name).optional_time("cut_off", changed->cut_off_ms),
+      "removed user " + escape(name));
   if (changed->cut_off_ms == 0) {
-    context.out().note(
-        "if the name is used again, so can its old login files: it is a member's name, or the "
-        "upgrade is not finished");
+    context.out().note(fmt::format(
+        "its old login files are not revoked, because it has a member's name or the upgrade is not "
+        "finished; before you use the name again: coordctl user revoke-logins {} --removed",
+        shell_word(name)));
   }
   return code;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "raft/base/printable.h"
+#include "schema/login_certificate.h"
 #include "schema/tree.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
@@ -48,6 +49,10 @@ Index credentials_version(const Context& api, std::string_view name) {
   return version;
 }
 
+bool is_subject(const std::pair<std::string, std::string>& id) {
+  return id.first == "x509";
+}
+
 }  // namespace
 
 bool acl_admits(const Context& api, const Caller& caller, std::string_view acl,
@@ -76,6 +81,7 @@ void TreeConnection::bind(const std::shared_ptr<ApiConnection>& connection) {
   CHECK(link_ == nullptr, "a feed has one connection");
   connection_ = connection;
   link_ = connection->caller->link;
+  if (!check_certificate().ok()) std::erase_if(ids_, is_subject);
   note_name(connection->peer.certificate_name);
   for (const std::string& uri : connection->peer.certificate_uris) note_name(uri);
   if (watcher_ == nullptr) return;
@@ -237,11 +243,33 @@ void TreeConnection::check_login() {
   // Also while access control is off, so that the client has its rights when that is enabled.
   if (const Status named = check_names(); !named.ok()) return end(named.error());
   if (!api_.gate.enabled()) return;
+  if (const Status subject = check_certificate(); !subject.ok()) return end(subject.error());
   const CallerPtr who = caller();
   // The front end gives a new connection some time to log in.
   const bool is_new = who == nullptr || (who->user.empty() && watcher_->watches.empty());
   const Status valid = is_new ? Status::success() : api_.gate.authenticate(*who);
   if (std::exchange(login_failed_, !valid.ok()) && !valid.ok()) end(valid.error());
+}
+
+// ACLs grant rights to a certificate's subject whichever user the client is. A revoked certificate
+// must lose those too, also after its user was removed.
+Status TreeConnection::check_certificate() {
+  const auto connection = connection_.lock();
+  const std::uint64_t version = api_.gate.rules_version();
+  if (connection == nullptr || !api_.gate.enabled() || std::ranges::none_of(ids_, is_subject) ||
+      std::exchange(certificate_checked_, version) == version) {
+    return Status::success();
+  }
+  const ClientPeer& peer = connection->peer;
+  const AccessControl& access = api_.deps.state.access();
+  const auto& uris = peer.certificate_uris;
+  if (peer.certificate == nullptr || (uris.size() == 1 && access.user_with(uris[0]) != nullptr))
+    return Status::success();
+  const std::string reference =
+      certificate_reference(peer.certificate->fingerprint, peer.certificate->issued_ms);
+  const CutOff cut_off = access.cut_off(peer.certificate_name);
+  if (!cut_off.revokes(reference)) return Status::success();
+  return cut_off.refusal(peer.certificate_name, reference);
 }
 
 void TreeConnection::note_name(std::string_view user) {

@@ -87,6 +87,7 @@ class TreeConnection final : public TreeFeed {
   void check_login();
   void note_name(std::string_view user);
   Status check_names() const;
+  Status check_certificate();
 
   Context& api_;
   TreeHub& hub_;
@@ -94,6 +95,7 @@ class TreeConnection final : public TreeFeed {
   std::shared_ptr<MeteredLink> link_;             // holds Watcher::shown
   std::unique_ptr<WatchTable::Watcher> watcher_;  // null once the feed has ended
   std::vector<std::pair<std::string, std::string>> ids_;
+  std::uint64_t certificate_checked_ = 0;  // by this Gate::rules_version()
   // The names in the client's certificate and logins, each with credentials_version() as it
   // was when the name arrived.
   std::vector<std::pair<std::string, Index>> names_;

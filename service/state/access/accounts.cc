@@ -478,18 +478,19 @@ Status Accounts::remove_user(std::string_view name, std::uint64_t cut_off_ms) {
 Status Accounts::revoke_logins(schema::AuthChange::Revocation::Reader revocation, Index at,
                                std::uint64_t cut_off_ms) {
   const std::string_view name = to_view(revocation.getUser());
-  const User* user = find_user(name);
-  if (user == nullptr) return user_not_found(name);
-  CutOff next = user->record.cut_off.next(cut_off_ms);
+  const CutOff current = cut_off(name);
+  CutOff next = current.next(cut_off_ms);
   next.kept = kept_by(revocation);
   for (unsigned i = 0; i < next.kept.size(); ++i) {
-    if (!user->record.cut_off.revokes(next.kept[i])) continue;
+    if (!current.revokes(next.kept[i])) continue;
     return make_error(ErrorCode::kInvalidArgument,
-                      "the certificate {} cannot be kept, because it is already revoked",
+                      "nothing was changed, because the certificate {} is already revoked, and so "
+                      "cannot be kept: renew that file, and repeat this",
                       to_view(revocation.getKept()[i].getFingerprint()));
   }
   set_cut_off(name, std::move(next));
-  return revocation.getKeepPassword() ? Status::success() : set_password(name, "", at);
+  if (revocation.getKeepPassword() || !users_.contains(name)) return Status::success();
+  return set_password(name, "", at);
 }
 
 Status Accounts::restore_logins(std::string_view name) {

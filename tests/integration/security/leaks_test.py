@@ -12,7 +12,7 @@ from credentials import AUDIENCE, ISSUER, Signer
 from harness import BIN, ROOT, eventually, skip
 from login_files import PROTOCOLS, Credential, Secured
 
-sys.path += [str(ROOT / "tests/clients"), str(ROOT / "tests/manual")]
+sys.path += [str(ROOT / folder) for folder in ("jepsen", "tests/clients", "tests/manual")]
 from contract import clients  # noqa: E402
 from contract.history import Claim  # noqa: E402
 from pages import Page  # noqa: E402
@@ -58,7 +58,11 @@ class Leaks(Secured):
         eventually("the thief holds the lock", lambda: "hostage" in self.ctl("lock --list"))
         holder.kill()
         leases = map(json.loads, self.ctl("-o json lease list").splitlines())
-        [self.variables["id"]] = [str(each["id"]) for each in leases if each["ttl_ms"] > 10**9]
+        *good, own = sorted(leases, key=lambda lease: lease["ttl_ms"])
+        link = thief.link()
+        link.request("POST", f"/v1/locks/hostage-of-a-holder?session={good[-1]['id']}", headers=thief.headers)
+        self.assertEqual(link.getresponse().status, 200)
+        self.variables |= {"id": str(own["id"]), "name": "hostage-of-a-holder"}
 
     def dig_in(self, thief):
         """As an administrator."""

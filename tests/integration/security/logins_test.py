@@ -34,6 +34,8 @@ class Revocations(Secured):
         self.assertEqual([(each["fingerprint"], each["connections"], each["hosts"]) for each in listed],
                          [(self.fingerprint(file), 3, ["127.0.0.1"]) for file in ("leaked.pem", "billing.pem")])
         self.assertIn("belongs to", self.ctl("user revoke-logins billing --keep root.pem", 2))
+        self.shell("coordctl cert init other; coordctl cert issue other --user billing")
+        self.assertIn("another CA", self.ctl("user revoke-logins billing --keep other/billing.crt", 2))
         self.ctl("user revoke-logins billing --keep billing.pem")
         eventually("the connections close", lambda: len(self.logins()["logins"]) == 1)
         self.assertEqual([each.get(link) for each, link in links], [None, 200] * 3)
@@ -71,6 +73,22 @@ class Revocations(Secured):
         self.assertIn("old login files", self.ctl("user remove n1"))
         self.ctl("user add n1 --role billing --no-password")
         self.expect(early=True, n1=True)
+        self.ctl("user remove n1")
+        self.assertIn("--removed", self.ctl("user revoke-logins n1", 3))
+        self.ctl("user revoke-logins n1 --removed")
+        self.ctl("user add n1 --role billing --no-password")
+        self.expect(n1=False)
+
+    def test_RevokedSubject_PassesNoAclOfZooKeeper_UnderAnotherLogin(self):
+        self.start()
+        self.shell("echo a long password | coordctl user add web --role billing --password-stdin")
+        Credential(self, "billing.pem").tree().ok(zk.create("/own", acl=[zk.Acl(zk.ALL, "x509", "CN=billing")]))
+        both = Credential(self, "billing.pem", "web", "a long password")
+        (before := both.tree()).ok(zk.get_data("/own"))
+        for change in "revoke-logins", "remove":
+            self.ctl(f"user {change} billing")
+            self.assertEqual(both.tree().call(zk.get_data("/own")).error, zk.NO_AUTH)
+            eventually("the earlier connection closes", lambda: not writes_a_node(lambda: before))
 
     def test_Administrator_KeepsTheOwnFile_AndGetsTheResponseToTheOwnRemoval(self):
         self.start()
@@ -207,7 +225,9 @@ class Revocations(Secured):
         self.addCleanup(done.set)
         eventually("the reader runs", lambda: statuses)
         self.ctl("cert issue . --renew --user billing")
-        shown = [each["fingerprint"] for each in self.logins("billing --reconnect")["logins"]]
+        after = self.logins("billing --reconnect")
+        self.assertGreater(after["not_back"], 0)
+        shown = [each["fingerprint"] for each in after["logins"]]
         self.assertEqual((shown, set(statuses), holder.poll()), ([self.fingerprint("billing.pem")], {200}, None))
         self.assertEqual((user.get(idle), writes_a_node(lambda: tree)), (None, False))
 

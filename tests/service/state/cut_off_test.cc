@@ -97,7 +97,6 @@ TEST_F(CutOffs, RevokedFile_CannotBeKept_UntilTheLoginsAreRestored) {
 
 TEST_F(CutOffs, BadRevocation_IsRefused) {
   reach_the_level();
-  EXPECT_EQ(by_root(revoke_logins("eve")), "userNotFound");
   EXPECT_EQ(by_root(restore_logins("eve")), "userNotFound");
   EXPECT_EQ(by_root(revoke_logins("ann", {.files = {login_file('G', 1)}})), "invalidArgument");
   EXPECT_EQ(by_root(revoke_logins("ann", {.files = std::vector(kKeptLoginsMax + 1, old_)})),
@@ -141,6 +140,12 @@ TEST_F(CutOffs, RemovedUsersFiles_StayRevoked_UnlessTheRemovalOmitsThat) {
   EXPECT_FALSE(works(old_));
   EXPECT_TRUE(works(login_file('c', access().cut_off("ann").time_ms + 1)));
   EXPECT_TRUE(works(old_, "bob"));
+}
+
+TEST_F(CutOffs, NameWithoutAUser_CanBeRevoked) {
+  reach_the_level();
+  administer({revoke_logins("eve"), commands::add_user("eve")});
+  EXPECT_FALSE(works(old_, "eve"));
 }
 
 TEST_F(CutOffs, CallersClock_CountsIfItIsAhead_ByUpToAnHour) {

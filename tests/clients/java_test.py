@@ -30,6 +30,7 @@ class JavaClient(PackageTest):
 
     def test_parsers_keys_and_holds(self):
         self.start(Cluster(1, STEADY))
+        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
         self.junit("ParsersTest", "KeysTest", "HoldsTest", "GuardsTest", "StopsTest", "FormsTest",
                    options=SIDE_BY_SIDE)
 

@@ -102,7 +102,7 @@ final class BreaksTest extends Support {
   /** Reveals the loss, as the renewal that is due in a quarter of an hour would. */
   private static void renew(Hold hold) throws Exception {
     Cluster cluster = hold.keeper.cluster;
-    var flight = new Race.Flight(cluster.current(), false, Clock.now());
+    var flight = new Race.Flight(cluster.directory.current(), false, Clock.now());
     for (Session each : hold.keeper.sessions.live) {
       if (holds(each, hold)) start(new Renewal(cluster, flight, List.of(each))::run).end().join();
     }

@@ -3,7 +3,7 @@
 import json
 import time
 
-from table import CLIENTS, CURVE, HTTP, LIBRARIES, refusal, row, secret
+from table import CLIENTS, CURVE, HTTP, LIBRARIES, always, refusal, row, secret
 
 TTL = 30
 REFUSED = "^unauthenticated "
@@ -156,15 +156,18 @@ def stale_file_costs_few_handshakes_and_the_loops_return(s):
 
 
 @row(["node", "java"])
-def writes_with_a_stale_file_share_their_handshakes(s):
-    """A member closes the connection of a refused request that has a body."""
-    user = Unbound(s, proxy := s.proxy(s.stage.secured))
-    client = s.client(login=user.file, STAY="true")
+def calls_with_a_stale_file_share_their_handshakes(s):
+    """Each refusal ends its connection, as one does that comes before the request's body has been read."""
+    proxy = s.proxy(tls=True)
+    client = s.client(login=(path := s.login(proxy)), STAY="true")
     client.call("put", s.name, "v")
-    user.end_old()
+    closing = refusal(401, "unauthenticated", s.stage.open.id).replace("\r\n", "\r\nConnection: close\r\n", 1)
+    proxy.script = always("", closing)
+    client.call("put", s.name, "v", expect=REFUSED)
     began, dials = time.monotonic(), proxy.dials
-    for _ in range(50):
-        client.call("put", s.name, "v", expect=REFUSED)
+    for call in [client.start("get", "k") for _ in range(100)]:
+        call.expect(REFUSED)
     assert proxy.dials - dials <= 4 + 4 * (time.monotonic() - began), f"{proxy.dials - dials} handshakes"
-    user.replace_file()
+    proxy.switch()
+    s.login(proxy, s.stage.pki.issue("app"), path)
     client.call("put", s.name, "v")

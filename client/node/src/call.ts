@@ -21,6 +21,8 @@ export class Call<T> {
   #allRefusedAt = Infinity;
   #hasEnded = false;
   #newest?: Attempt<T>;
+  /** The latest failure that came as a response. */
+  #response?: CoordError;
   #attempts = 0;
   #silences = 0;
   /** For the next attempt. */
@@ -80,7 +82,10 @@ export class Call<T> {
       request.inDoubt = false;
     }
     if (isLocal(error) ? this.#isLastRefusal(attempt.address) : !transient) return this.#reject(error);
-    transport.lastFailure = transient ? error : new CoordError("unreachable", error.message);
+    // A response explains a timeout better than an address that is down, whose error has a cause.
+    const failure = transient ? error : new CoordError("unreachable", error.message);
+    if (!error.cause) this.#response = failure;
+    transport.lastFailure = error.code === "unreachable" ? this.#response ?? failure : failure;
     if (attempt !== this.#newest) return;
     transport.leave(attempt.address);
     if (error.code === "wrongCluster" && identity.isGone) return this.#reject(error);

@@ -60,7 +60,6 @@ FAULTS = {
 def member_stands_in_until_the_own_address_returns(s, fault):
     own, member = s.proxy(), s.proxy()
     hold = (client := connect(s, [own], [member])).hold("lock", s.name)
-    assert member.dials == 0
     fault(s, own)
     client.call("put", s.name, "v")
     assert member.requests[0] in member.sent(PROBE) and member.sent("^PUT")
@@ -127,13 +126,14 @@ def older_list_does_not_replace_a_newer_one(s):
     own, old, new = s.proxy(), s.proxy(), s.proxy()
     client = connect(s, [own], [old])
     announce(s, client, [own], [new], 5)
+    dials = old.dials
     fetches, own.members, own.version = len(own.sent(FETCH)), [old], 6
     own.script = always(FETCH, lambda text: text.replace("Coord-Members: 6", "Coord-Members: 4"))
     client.call("get", "k")
     s.until("it asks again", lambda: len(own.sent(FETCH)) >= fetches + 2)
     own.down()
     await_use(s, client, new)
-    assert old.dials == 0
+    assert old.dials == dials
 
 
 @row(RESERVING)

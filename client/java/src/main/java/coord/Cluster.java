@@ -138,7 +138,8 @@ final class Cluster {
         System.getProperty("sun.net.inetaddr.ttl", "30"));
     long now = Clock.now();
     List<String> silent = directory.rotation().stream()
-        .filter(each -> each.isName() && now > each.respondedAt + timeout / 2).map(each -> each.host).distinct().toList();
+        .filter(each -> each.isName() && now > each.respondedAt + timeout / 2)
+        .map(each -> each.host).distinct().toList();
     if (silent.isEmpty() || seconds.strip().matches("[012]") || now < hintDueAt) return;
     hintDueAt = now + HINT_INTERVAL;
     threads.warn("no member responds at " + silent + ". If a name has moved, the JVM's cache hides its new address: "

@@ -48,12 +48,15 @@ final class Identity {
     Race.Flight flight = route.flight();
     List<Endpoint> endpoints = cluster.directory.rotation();
     if (id() != null || endpoints.size() == 1 && flight.endpoint().split().size() == 1) return;
+    long began = Clock.now();
     String first = ask(flight, false, route.expiry()).cluster();
+    // The others are asked only now, and may be as slow.
+    long patience = Clock.now() - began + Math.min(SILENCE_MAX, cluster.timeout / 2);
     synchronized (this) {
       if (id() != null) return;
       if (flight.startedAt() <= disagreedAt) throw disagreement;
       try {
-        id.compareAndSet(null, compare(endpoints, flight.endpoint(), first));
+        id.compareAndSet(null, compare(endpoints, flight.endpoint(), first, patience));
       } catch (InterruptedException e) {
         throw CoordException.closed();
       }
@@ -103,8 +106,9 @@ final class Identity {
   }
 
   /** Returns the cluster of most endpoints, or else the only one that responds. */
-  private String compare(List<Endpoint> endpoints, Endpoint first, String firstId) throws InterruptedException {
-    long end = Clock.now() + Math.min(SILENCE_MAX, cluster.timeout / 2);
+  private String compare(List<Endpoint> endpoints, Endpoint first, String firstId, long patience)
+      throws InterruptedException {
+    long end = Clock.now() + patience;
     BlockingQueue<Vote> votes = new LinkedBlockingQueue<>();
     endpoints.forEach(each -> cluster.threads.run(() -> poll(each, each == first ? firstId : null, votes)));
     Map<String, Set<String>> ids = new TreeMap<>(Map.of(first.address, new TreeSet<>(Set.of(firstId))));

@@ -3,6 +3,9 @@ const assert = require("node:assert/strict");
 const { getEventListeners } = require("node:events");
 const { readdirSync } = require("node:fs");
 const { Client } = require("coord");
+const { Cluster } = require("./node_modules/coord/dist/cluster");
+const { readSettings } = require("./node_modules/coord/dist/settings");
+const { within } = require("./node_modules/coord/dist/timing");
 const { api, sleep, until } = require("./support");
 
 const TASKS = 50;
@@ -31,4 +34,16 @@ async function main() {
   await until(async () => (await api("GET", "sessions")).sessions.length === 0);
 }
 
-main();
+// Otherwise its poll for the members would keep a connection open forever.
+async function forgottenClientIsCollected() {
+  let isCollected = false;
+  const registry = new FinalizationRegistry(() => isCollected = true);
+  await (async () => {
+    const cluster = new Cluster(readSettings({}));
+    registry.register(cluster.transport, "");
+    await cluster.call({ method: "GET", path: "members" }, within(30_000));
+  })();
+  await until(() => global.gc() ?? (isCollected && registry));
+}
+
+main().then(forgottenClientIsCollected);

@@ -194,6 +194,13 @@ func (d *directory) recordView(t *target, seen *view) {
 	}
 	if d.firstViewAt == 0 {
 		d.firstViewAt = uptime()
+		// The others may have returned from the same outage, and must be compared before their pauses end.
+		for _, other := range d.targets {
+			if d.origin == nil && other.seen == nil && other.err != nil {
+				other.nextProbe = 0
+				d.probe(other)
+			}
+		}
 	}
 	if d.origin != nil {
 		if d.choose(); t == d.chosen || seen.Leader != "" {

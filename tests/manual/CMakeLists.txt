@@ -26,6 +26,7 @@ coord_python_test(Manual.PagesOnTrouble_ShowWhatTheFaultsCause run commands trou
 coord_python_test(Manual.LostLockPage_ShowsEachCause run commands lost-lock)
 coord_python_test(Manual.MembersByHand_AreChangedAndRebuilt run commands by-hand)
 coord_python_test(Manual.Members_ChangeAddresses_SinglyOrAllAtOnce run commands addresses)
+coord_python_test(Manual.Cluster_MovesToNewMachines run commands moving)
 coord_python_test(Manual.ClusterOfOne_Grows_AndRestartsAsAWhole run commands growing)
 coord_python_test(Manual.EtcdAndZooKeeperPages_Work run commands protocols)
 coord_python_test(Manual.TwoSites_SurviveTheLossOfTheFirst run commands regions)

@@ -136,6 +136,7 @@ TOURS = {
           for name, old, new in (("n1", 1, 4), ("n2", 2, 5), ("n3", 6, 3))),
         "coordd --config n1.conf & # on 10.0.0.4", "coordd --config n2.conf & # on 10.0.0.5", start("n3"), HEALTHY,
         "test $(coordctl member list | grep -c ' 10.0.0.[345]:4702') = 3", "coordctl get greeting | grep hello"]),
+    "moving": Tour("service/docs/", [CLUSTER, "membership.md#Moving to new machines", HEALTHY]),
     "growing": Tour("service/docs/", [
         "coordctl init n1=10.0.0.1", start("n1"), "export COORDCTL_LOGIN=$PWD/root.pem", HEALTHY,
         "coordctl put greeting hello", "coordctl init --add n2=10.0.0.2,n3=10.0.0.3", start("n2"), start("n3"),
@@ -179,7 +180,7 @@ TOURS = {
         "coordctl cert issue . --renew --member n1 --host 10.0.0.1,coord.example.org",
         "tls.md#Renewing", "openssl x509 -in n1.pem -noout -checkhost coord.example.org | grep 'does match'",
         "tls.md#A lost login file",
-        "rm ca.key; cp billing.pem billing.old", "tls.md#Changing the CA",
+        "rm ca.key; truncate -s -1 ca.crt ./*.pem; cp billing.pem billing.old", "tls.md#Changing the CA",
         "while coordctl --login billing.old --tls-ca ca.crt get billing/mode; do sleep 1; done", BILLING_WORKS,
         "coordctl --login backup.pem whoami && coordctl --login prometheus.pem whoami",
         "openssl x509 -in ca.crt -checkend $((29 * 365 * 86400))",

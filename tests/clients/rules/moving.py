@@ -69,7 +69,8 @@ def client_that_has_never_connected_follows_its_login_file(s, mode):
 @row(LIBRARIES, name=["ENDPOINTS", "endpoints"])
 def endpoints_beside_a_login_file_are_never_replaced(s, name):
     given, listed = addresses(s, 2)
-    (client := s.client(LOGIN=(path := s.login(given)), **{name: given})).call("get", "k")
+    first = given if name.isupper() else listed  # libcoord cannot see that a program has assigned the same ones
+    (client := s.client(LOGIN=(path := s.login(first)), **{name: given})).call("get", "k")
     s.login(listed, path=path)
     outlast_a_failure(s, client, given)
     assert listed.dials == 0

@@ -645,9 +645,11 @@ bool has_shell_expansion(std::string_view path) {
 Result<std::string> read_path(std::string_view text) {
   std::error_code error;
   if (has_shell_expansion(text) && !std::filesystem::exists(text, error)) {
+    // Anything else may be a password in place of its file.
+    const bool is_path = text.find_first_of("~$") == 0 && text.contains('/');
     return make_error(ErrorCode::kInvalidArgument,
                       "{} has a ~ or a $ that only a shell expands: write the full path",
-                      printable(text));
+                      is_path ? printable(text) : "the path");
   }
   const auto is_control = [](unsigned char c) { return c < ' ' || c == 0x7F; };
   if (std::any_of(text.begin(), text.end(), is_control)) {

@@ -1,5 +1,6 @@
 """Addresses of two clusters, from the start or after a restore. Each cluster would grant the same lock."""
 
+import threading
 import time
 
 from table import CLIENTS, CUT, HTTP, LIBRARIES, SILENCE, always, in_turn, page, refusal, replacing, row
@@ -7,7 +8,7 @@ from table import CLIENTS, CUT, HTTP, LIBRARIES, SILENCE, always, in_turn, page,
 ORDERS = range(6)  # a client takes its addresses in a random order
 RESOLVED = ["python", "asyncio", "node", "java"]  # whose drivers know the names of `host_name`
 REFUSED = "^wrongCluster notApplied"
-SILENT = always("", SILENCE)
+SILENT, STARTING = always("", SILENCE), threading.Lock()
 DOWN = {"refusing": lambda proxy: proxy.down(), "cutting": lambda proxy: proxy.switch(always("", CUT)),
         "silent": lambda proxy: proxy.switch(SILENT)}
 UNJOINED = {"unjoined": lambda proxy: proxy.switch(always("", refusal(503, "noQuorum", 0)))}
@@ -192,25 +193,32 @@ def name_with_one_address_is_not_compared(s):
 
 
 def start_waits(s, endpoints, ttl):
-    """Each call that outlasts outages, with a client of its own."""
-    holder, revision = s.client(ENDPOINTS=s.stage.open), s.stage.open.request("PUT", f"/v1/kv/{s.name}", "").json()
-    holder.hold("lock", taken := f"{s.name}.taken")
-    holder.hold("lead", taken)
-    calls = [s.client(ENDPOINTS=endpoints, TIMEOUT="10s", ttl=ttl).start(*call) for call in [
-        ["lead", s.name], ["join", s.name], ["watch", s.name, revision["revision"]], ["view", s.name],
-        ["observe", s.name], ["lock", taken], ["job", taken], ["lead", taken]]]
-    for call, event in zip(calls, ["granted"] * 2 + ["started"] * 3):
-        call.wait_for(event)
-    s.until("all wait", lambda: [len(s.stage.open.request("GET", f"/v1/{kind}/{taken}").json()["waiters"])
-                                 for kind in ("locks", "elections")] == [2, 1])
+    """Each call that outlasts outages, with a client of its own. A burst of them all would overload the proxy."""
+    member, taken, calls = s.stage.open, f"{s.name}.taken", []
+    holder, revision = s.client(ENDPOINTS=member), member.request("PUT", f"/v1/kv/{s.name}", "").json()["revision"]
+    for verb in "lock", "lead":
+        holder.hold(verb, taken)
+    for verb, sign in [("lead", "granted"), ("join", "granted"), ("watch", "started"), ("view", "started"),
+                       ("observe", "started"), ("lock", ("locks", 1)), ("job", ("locks", 2)),
+                       ("lead", ("elections", 1))]:
+        client, waits = s.client(ENDPOINTS=endpoints, TIMEOUT="10s", ttl=ttl), isinstance(sign, tuple)
+        with STARTING:
+            client.call("get", "k")
+            calls.append(call := client.start(verb, taken if waits else s.name, revision))
+            s.until(f"{call.title} runs", lambda: call.texts(sign) if not waits else
+                    len(member.request("GET", f"/v1/{sign[0]}/{taken}").json()["waiters"]) == sign[1])
     time.sleep(3)  # a stream has no event for its first response
     return calls
 
 
-@row(LIBRARIES, "slow", fault={"refusing": DOWN["refusing"], "silent": DOWN["silent"]}, aliases=[False, True])
-def restore_ends_every_wait_although_one_address_stays(s, fault, aliases):
+STAYS_DOWN = {"refusing": DOWN["refusing"], "silent": DOWN["silent"]}
+
+
+@row(["node", "java"], "timing", fault=STAYS_DOWN, seconds=[40])
+@row(["python", "asyncio", "go", "libcoord"], "slow", fault=STAYS_DOWN, seconds=[80])
+def restore_ends_every_wait_although_one_address_stays(s, fault, seconds):
     for proxy in (proxies := [s.proxy() for _ in range(3)]):
-        proxy.members = None if aliases else proxies
+        proxy.members = proxies if s.kind in ("python", "asyncio") else None  # or else they are aliases
     calls = start_waits(s, proxies, 60)
     reporter, began = s.client(ENDPOINTS=proxies).hold("job", f"{s.name}.job"), time.monotonic()
     fault(proxies[0])
@@ -220,7 +228,7 @@ def restore_ends_every_wait_although_one_address_stays(s, fault, aliases):
     for call in calls + [reporter] * (s.kind == "node"):
         call.expect("^wrongCluster", seconds=100)
         # The cluster may return for 30 s. A holder notices only at its next renewal, or in Node.js at its deadline.
-        most = 40 if s.kind in ("node", "java", "libcoord") and call not in calls[:2] else 80
+        most = 80 if call in calls[:2] else seconds
         assert 30 <= call.changed_at - began <= most, f"{call.title} ends after {call.changed_at - began:.0f} s"
     reporter.expect("^(?!ok)")
 
@@ -247,7 +255,8 @@ def client_that_was_idle_since_an_outage_tries_all_its_addresses_again(s):
     own, other = s.proxy(), s.proxy()
     clients = [s.client(ENDPOINTS=[own, other], TIMEOUT="5s") for _ in ORDERS]
     for client in clients:
-        client.call("get", "k")
+        with STARTING:
+            client.call("get", "k")
     own.down()
     other.switch(target=s.stage.foreign)
     for call in [client.start("get", "k") for client in clients]:

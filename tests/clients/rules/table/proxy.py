@@ -100,31 +100,32 @@ class Proxy:
         self._writers.append(near)
         number, member, edits = self.dials, self.target, []
         der = self.tls and near.get_extra_info("ssl_object").getpeercert(True)
-        with contextlib.suppress(OSError, EOFError), contextlib.closing(near):
-            responses, far = await asyncio.open_connection("127.0.0.1", member.port)
-            with contextlib.closing(far):
-                data = await reader.read(1 << 16)
-                is_http = re.match(rb"[A-Z]{3}", data)
-                _tasks.add(task := asyncio.create_task(self._return(responses, near, member, edits, is_http)))
-                task.add_done_callback(_tasks.discard)
-                while data:
-                    while is_http and len(data) < _length(data):
-                        data += await reader.read(1 << 16) or await reader.readexactly(1)
-                    size = _length(data) if is_http else len(data)
-                    request = Request(data[:size].decode("latin-1"), number, der and ssl.DER_cert_to_PEM_cert(der),
-                                      not self._has_answered)
-                    self.requests.append(request)
-                    if (answer := self.script and self.script(request)) is CUT:
-                        return
-                    if answer is SILENCE:
-                        while await reader.read(1 << 16):
-                            pass
-                    elif isinstance(answer, str):
-                        await self._send(near, answer)
-                    else:
-                        edits.append(answer)
-                        far.write(request.text.encode("latin-1"))
-                    data = data[size:] or await reader.read(1 << 16)
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(near), contextlib.ExitStack() as stack:
+            data, far = await reader.read(1 << 16), None
+            is_http = re.match(rb"[A-Z]{3}", data)
+            while data:
+                while is_http and len(data) < _length(data):
+                    data += await reader.read(1 << 16) or await reader.readexactly(1)
+                size = _length(data) if is_http else len(data)
+                request = Request(data[:size].decode("latin-1"), number, der and ssl.DER_cert_to_PEM_cert(der),
+                                  not self._has_answered)
+                self.requests.append(request)
+                if (answer := self.script and self.script(request)) is CUT:
+                    return
+                if answer is SILENCE:
+                    while await reader.read(1 << 16):
+                        pass
+                elif isinstance(answer, str):
+                    await self._send(near, answer)
+                else:
+                    if not far:
+                        responses, far = await asyncio.open_connection("127.0.0.1", member.port)
+                        stack.callback(far.close)
+                        _tasks.add(task := asyncio.create_task(self._return(responses, near, member, edits, is_http)))
+                        task.add_done_callback(_tasks.discard)
+                    edits.append(answer)
+                    far.write(request.text.encode("latin-1"))
+                data = data[size:] or await reader.read(1 << 16)
 
     async def _return(self, responses, near, member, edits, is_http):
         with contextlib.suppress(OSError, EOFError), contextlib.closing(near):

@@ -1,6 +1,7 @@
 """The driver for Python, and with the argument `asyncio` for AsyncClient. ../../README.md has its protocol."""
 
 import asyncio
+import contextlib
 import inspect
 import os
 import socket
@@ -65,7 +66,8 @@ async def perform(number, verb, client, ttl, name="", value="", new=""):
 
     async def join():
         worker = client.join(name, "v", shards=1, work=work, ttl=ttl)
-        await settle((await worker.__aenter__() if IS_ASYNC else worker).wait())
+        async with worker if IS_ASYNC else contextlib.nullcontext():
+            await settle(worker.wait())
 
     async def follow(feed, describe=lambda _: ""):
         feed = await feed.__aenter__() if IS_ASYNC else feed

@@ -180,9 +180,13 @@ def address_of_a_name_delays_nothing_if_most_respond(s, fault):
     fault(proxies[2])
     is_python = s.kind in ("python", "asyncio")  # which waits for a silent address, but not for a dead one
     assert seconds_to_read(s, name)[0] < (2 if is_python and fault is DOWN["silent"] else 0.4)
-    fault(proxies[1])
-    if is_python:  # that wait must not use up a short timeout
-        s.client(ENDPOINTS=name, TIMEOUT="400ms").call("get", "k")
+
+
+@row(["python", "asyncio"], "timing")
+def wait_for_a_silent_address_of_a_name_leaves_time_for_the_call(s):
+    name, proxies = s.host_name(s.stage.open, s.stage.open)
+    proxies[1].script = SILENT
+    s.client(ENDPOINTS=name, TIMEOUT="400ms").call("get", "k")
 
 
 @row(["node", "java"])

@@ -184,7 +184,7 @@ class Revocations(Secured):
         self.cluster.start()
         behind.expect_log("installed the leader's snapshot")
         revoked = Credential(self, "billing.pem")
-        self.assertEqual(revoked.get(revoked.link(behind)), 401)
+        self.assertEqual(eventually("it decides", lambda: {revoked.get(revoked.link(behind))} - {503}), {401})
 
     @slow
     def test_RefusedCertificate_KeepsItsConnectionFor5To10Seconds_UnlessItLogsInOtherwise(self):
@@ -210,8 +210,9 @@ class Revocations(Secured):
     def test_Reconnect_FailsNoRequest_AndShowsTheNewFile(self):
         self.start(3)
         user, statuses, done = Credential(self, "billing.pem"), [], threading.Event()
-        idle, tree = user.link(), user.tree()
-        self.assertEqual((user.get(idle), writes_a_node(lambda: tree)), (200, True))
+        idle = [link for _ in range(10) if user.get(link := user.link()) == 200]
+        tree = user.tree()
+        self.assertEqual((len(idle), writes_a_node(lambda: tree)), (10, True))
         holder = user.spawn("coordctl", "lock", "held", "--", "sh", "-c", "echo held; sleep 600")
         holder.stdout.readline()
 
@@ -226,10 +227,10 @@ class Revocations(Secured):
         eventually("the reader runs", lambda: statuses)
         self.ctl("cert issue . --renew --user billing")
         after = self.logins("billing --reconnect")
-        self.assertGreater(after["not_back"], 0)
+        self.assertGreater(after["not_back"], 5)  # the holder may have opened spare connections meanwhile
         shown = [each["fingerprint"] for each in after["logins"]]
         self.assertEqual((shown, set(statuses), holder.poll()), ([self.fingerprint("billing.pem")], {200}, None))
-        self.assertEqual((user.get(idle), writes_a_node(lambda: tree)), (None, False))
+        self.assertEqual((set(map(user.get, idle)), writes_a_node(lambda: tree)), ({None}, False))
 
     @slow
     def test_RevokedFile_IsRefusedInAllProtocols_AlsoOnOpenConnections(self):

@@ -27,6 +27,13 @@ RESERVING = ["node", "java"]  # they need no `stay` to remain at their addresses
 TTL = 15
 
 
+class Apart(Driver):
+    """Linux may divide the processors by session. These clients stand for machines of their own, like the members."""
+
+    def spawn(self, command, settings):
+        return super().spawn(["setsid", *command], settings)
+
+
 class Balancer:
     """TCP in round robin, without health checks."""
 
@@ -52,7 +59,7 @@ class Move(unittest.TestCase):
         self.drivers, self.members = {}, {}
         for kind in CLIENTS:
             (self.folder / kind).mkdir()
-            self.drivers[kind] = self.enterContext(contextlib.closing(Driver(kind, self.folder / kind)))
+            self.drivers[kind] = self.enterContext(contextlib.closing(Apart(kind, self.folder / kind)))
         self.environment = ENVIRONMENT | {"PATH": f"{BIN}:{os.environ['PATH']}", "COORDCTL_LOGIN": "root.pem",
                                           "COORD_ELECTION_MS": "3000"}
         self.shell(f"coordctl init n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --host {FRONT}\n"
@@ -72,7 +79,6 @@ class Move(unittest.TestCase):
     def start(self, command):
         name = command.split()[-1].removesuffix(".conf")
         with open(self.folder / f"{name}.log", "w") as log:
-            # Linux may divide the processors by session, and the clients are many.
             self.members[name] = member = self.enterContext(subprocess.Popen(
                 command.split(), cwd=self.folder, env=self.environment, stderr=log, start_new_session=True))
         self.addCleanup(member.kill)

@@ -120,6 +120,13 @@ Result<Issuance> prepare_issuance(const Globals& globals, const CertIssueArgumen
                       "--member {1}=HOST,HOST",
                       paths.certificate.string(), subject.name);
   }
+  const bool is_known = is_taken(paths.certificate) ||
+                        is_taken(fs::path(arguments.directory) / (subject.name + ".conf"));
+  if (arguments.renew && subject.kind == SubjectKind::kMember && !is_known) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} has no file of a member {}: check the name, or omit --renew",
+                      arguments.directory, subject.name);
+  }
   if (is_taken(paths.certificate)) {
     if (Status same = continue_subject(paths, authority, subject); !same) return same.error();
     if (!arguments.new_key && !is_taken(paths.key)) {

@@ -87,7 +87,7 @@ export class Attempt<T> {
   #noteService(members: bigint): void {
     const { transport, address } = this;
     transport.refusals.accepted(address);
-    transport.directory.served(address);
+    transport.directory.served(address, this.request.method === "GET");
     transport.announce(members);
   }
 

@@ -51,8 +51,10 @@ export class Directory {
     return this.#own.length <= most && this.#own.includes(address);
   }
 
-  served(address: Address): void {
-    if (this.#health.get(address) !== "serves") this.#note(address, "serves");
+  /** A member that is cut off still answers some reads, so a read does not outweigh a failure. */
+  served(address: Address, isRead: boolean): void {
+    const health = this.#health.get(address);
+    if (!health || (health !== "serves" && !isRead)) this.#note(address, "serves");
   }
 
   failed(address: Address): void {

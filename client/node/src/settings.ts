@@ -20,7 +20,7 @@ const OPTIONS: Record<keyof ClientOptions, true> = {
   login: true, user: true, password: true, passwordFile: true, token: true, tokenFile: true, env: true, log: true,
   stay: true,
 };
-const USER_BYTES_MAX = 64;
+const NO_USER = /^coord_.{64}|-----|.{129}/s;
 
 export function readSettings(options: ClientOptions) {
   const unknown = Object.keys(options).find((name) => !Object.hasOwn(OPTIONS, name));
@@ -105,7 +105,7 @@ function readCredentials(options: ClientOptions, env: Variables) {
   };
   if (options.token || options.tokenFile) return secret("", trimLine(options.token), options.tokenFile);
   const user = trimLine(options.user || env.COORDCTL_USER), explicit = options.password || options.passwordFile;
-  if (Buffer.byteLength(user) > USER_BYTES_MAX) throw invalid("the user's name is too long: is it a key or a token?");
+  if (NO_USER.test(user)) throw invalid("the user's name looks like a key or a token");
   const [password, file] = explicit ? [options.password, options.passwordFile]
     : [env.COORDCTL_PASSWORD, env.COORDCTL_PASSWORD_FILE];
   // A token may be another user's, left over in the shell, so a user with a password comes first.

@@ -15,7 +15,7 @@ x-member: &member
   stop_grace_period: 30s
   environment:
     COORD_LISTEN_ZOOKEEPER: 0.0.0.0:2181
-    COORDCTL_LOGIN: /etc/coord/root.pem
+    COORDCTL_TLS_CA: /etc/coord/ca.crt  # and no login, which a revocation would end
     COORDCTL_ENDPOINTS: 127.0.0.1:4701
   healthcheck:
     test: [CMD, coordctl, health]

@@ -163,6 +163,7 @@ class Init(OperatorFolder):
         self.out("coordctl init n1=a,db=db --host lb; rm db.pem")
         self.refused("coordctl cert issue . --renew --user root --member n1,db", "db.pem is missing")
         self.refused("coordctl cert issue . --renew --member n1 --login other.pem", "other.pem is missing")
+        self.refused("coordctl cert issue . --renew --member n9 --host lb", "no file of a member n9")
         self.out("coordctl cert issue . --renew --member db=db,lb")
         self.assertEqual(self.hosts("db.pem"), ["db", "lb"])
         self.out("rm root.pem")

@@ -55,6 +55,16 @@ def variable_is_not_shown(s, setting):
     misplace(s, setting, str.upper, (FILES | OTHERS)[setting])
 
 
+@row(CLIENTS)
+def token_is_no_host_name(s):
+    s.check([("token", {"ENDPOINTS": f"{s.stage.secured.token},:"}, r"endpoint 1\b")])
+
+
+@row(CLIENTS)
+def longest_name_of_a_user_is_no_secret(s):
+    s.check([("long", {"ENDPOINTS": s.stage.open, "USER": "u" * 128, "PASSWORD": "ignored"}, "^ok")])
+
+
 @row([*HTTP, "coordctl"])
 def timeout_is_not_shown(s):
     misplace(s, "timeout", str.upper, "(?i)timeout")

@@ -71,6 +71,20 @@ def member_stands_in_until_the_own_address_returns(s, fault):
 
 
 @row(RESERVING)
+def local_reads_at_a_member_that_is_cut_off_do_not_keep_writes_from_the_reserve(s):
+    own, member = s.proxy(), s.proxy()
+    client = connect(s, [own], [member])
+    own.switch(always("^(?!GET /v1/kv)", refusal(503, "noQuorum", s.stage.open.id)))
+    call = client.start("put", s.name, "v")
+
+    def writes_at_the_member():
+        client.call("get", "k")
+        return member.sent("^PUT")
+    s.until("it uses the reserve", writes_at_the_member)
+    call.expect()
+
+
+@row(RESERVING)
 def client_returns_to_a_proxy_that_passes_on_only_the_api(s):
     own, member = s.proxy(), s.proxy()
     client = connect(s, [own], [member])

@@ -172,7 +172,7 @@ final class Cluster {
     identity.check(route.flight, response);
     if (response.cluster() != null && response.status() < 500 && response.status() != 401 && !isLogin) {
       if (refusals != null) refusals.accepted(route.flight.endpoint());
-      directory.served(route.flight.endpoint());
+      directory.served(route.flight.endpoint(), request.method.equals("GET"));
       roster.announce(response.membersVersion());
     }
     if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);

@@ -93,8 +93,10 @@ final class Directory {
     if (rotation.contains(endpoint)) current.set(endpoint);
   }
 
-  void served(Endpoint endpoint) {
-    if (health.get(endpoint) != Health.SERVES) note(endpoint, Health.SERVES);
+  /** A member that is cut off still answers some reads, so a read does not outweigh a failure. */
+  void served(Endpoint endpoint, boolean isRead) {
+    Health known = health.get(endpoint);
+    if (known == null || known != Health.SERVES && !isRead) note(endpoint, Health.SERVES);
   }
 
   synchronized void failed(Endpoint endpoint) {

@@ -22,7 +22,7 @@ public final class Settings {
   private static final Pattern DURATION_PART = Pattern.compile("([0-9]+\\.?[0-9]*|\\.[0-9]+)(ms|[smhd])");
   private static final Map<String, Integer> UNITS =
       Map.of("ms", 1, "s", 1000, "m", 60_000, "h", 3_600_000, "d", 86_400_000);
-  private static final int USER_BYTES_MAX = 64;
+  private static final Pattern NO_USER = Pattern.compile("^coord_.{64}|-----|.{129}", Pattern.DOTALL);
 
   /** Both are by the variables' names, without COORDCTL_. The values were set in code, and come first. */
   private final Map<String, String> values = new HashMap<>();
@@ -135,8 +135,8 @@ public final class Settings {
       requirePath((values.containsKey(each) ? "the setting for " : "") + "COORDCTL_" + each, get(each));
     }
     if (tokenFile != null) requirePath("tokenFile", tokenFile.toString());
-    if (get("USER").getBytes(UTF_8).length > USER_BYTES_MAX) {
-      throw new CoordException("invalidArgument", "the user's name is too long: is it a key or a token?");
+    if (NO_USER.matcher(get("USER")).find()) {
+      throw new CoordException("invalidArgument", "the user's name looks like a key or a token");
     }
   }
 

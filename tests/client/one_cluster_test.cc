@@ -2,6 +2,9 @@
 // empty disk.
 #include <gmock/gmock.h>
 
+#include <algorithm>
+#include <array>
+
 #include "tests/client/simulated_client.h"
 
 namespace coord::scripted {
@@ -45,9 +48,23 @@ TEST_F(OneClusterTest, Operations_Fail_WhenEndpointsAreInDifferentClusters) {
   EXPECT_EQ(writes(), 0u);
 }
 
-TEST_F(OneClusterTest, Writes_Fail_WhenOneOfThreeEndpointsIsForeign) {
+TEST_F(OneClusterTest, ClusterOfTwoOfThreeEndpoints_IsUsed_InAnyResponseOrder) {
   cluster.configure({1, 2});
   cluster.restart_alone(2);
+  std::array delays = {0, 100, 200};
+  do {
+    destroy_client();
+    for (std::size_t m = 0; m < 3; ++m) delay_logins(m, delays.at(m));
+    const auto stored = put("a", "1");
+    ASSERT_TRUE(stored.ok()) << stored.error().message;
+  } while (std::ranges::next_permutation(delays).found);
+  EXPECT_EQ(member(2).on(kWrite).calls, 0u);
+}
+
+TEST_F(OneClusterTest, Writes_Fail_WhenTwoEndpointsDisagree_AndTheThirdIsSilent) {
+  cluster.configure({1, 2});
+  cluster.restart_alone(2);
+  member(1).stopped = true;
   for (int i = 0; i < 10; ++i) {
     destroy_client();
     expect_refused(put("a", "1").error());

@@ -184,7 +184,7 @@ TEST(ClientOptionsTest, Environment_SetsStay_OrNamesTheVariable) {
   EXPECT_TRUE(ClientOptions::from_environment()->stay);
   ::setenv("COORDCTL_STAY", "near", 1);
   EXPECT_EQ(ClientOptions::from_environment().error().message,
-            "COORDCTL_STAY must be true or false, not \"near\"");
+            "COORDCTL_STAY must be true or false");
   ::unsetenv("COORDCTL_STAY");
   EXPECT_FALSE(ClientOptions::from_environment()->stay);
 }

@@ -85,7 +85,7 @@ TEST_F(Mistakes, BadArguments_GetTheCorrectSyntax) {
       {21, {"--timeout", "5", "get", "a"}, "", 2, {"the unit is missing", "10s"}},
       {22, {"--timeout", "5sec", "get", "a"}, "", 2, {"the unit is unknown", "10s"}},
       {27, {"--endpoints", "http://127.0.0.1:1", "get", "a"}, "", 2, {"URL", "write 127.0.0.1:1"}},
-      {28, {"--endpoints", "127.0.0.1:", "get", "a"}, "", 2, {"127.0.0.1: is not HOST:PORT"}},
+      {28, {"--endpoints", "127.0.0.1:", "get", "a"}, "", 2, {"endpoint 1 is not HOST:PORT"}},
       {34, {"cas", "a", "1", "2"}, "", 2, {"\"1\" \"2\"", "cas KEY --expect OLD --set NEW"}},
       {38, {"lease", "grant", "10"}, "", 2, {"the unit is missing", "10s"}},
       {45, {"member", "add", "n4"}, "", 2, {"--peer is required"}},

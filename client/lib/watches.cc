@@ -325,9 +325,14 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       co_return false;
     }
   }
-  if (failure.has_value() && failure->code == ErrorCode::kUnauthenticated &&
-      directory_.log_in_again(connection)) {
-    co_return false;
+  if (failure.has_value() && failure->code == ErrorCode::kUnauthenticated) {
+    const bool awaits_file = directory_.logs_in_by_certificate() && watch->position_is_known();
+    for (const Instant until = environment_.clock() + timeout_; !watch->ended();) {
+      if (directory_.log_in_again(connection)) co_return false;
+      if (!awaits_file || environment_.clock() >= until) break;
+      co_await environment_.timer.afterDelay(to_kj(kReopenPauseMax));
+    }
+    if (watch->ended()) co_return false;
   }
   if (failure.has_value() && is_transient(failure->code)) directory_.pass_over(*connection);
   if (failure.has_value() && failure->code == ErrorCode::kOverloaded) {

@@ -52,8 +52,16 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
 }
 
 bool Directory::log_in_again(const std::shared_ptr<Connection>& connection) {
-  if (closed_ || !logins_.may_help(*connection)) return false;
+  if (closed_) return false;
   Endpoint* endpoint = endpoint_of(*connection);
+  // A certificate whose identity is unbound logs in as nobody. Only its successor can help.
+  if (logins_.by_certificate() && connection->login_info().locked_out) {
+    if (endpoint == nullptr) return true;  // dropped
+    if (endpoint->tls_version == dialer_.tls_version()) return false;
+    lost(connection);
+    return true;
+  }
+  if (!logins_.may_help(*connection)) return false;
   if (endpoint == nullptr) return true;  // already under way, or dropped
   // The connection stays open, so that the calls in flight get their exact outcomes.
   endpoint->withdrawn = std::exchange(endpoint->connection, nullptr);

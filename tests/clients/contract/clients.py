@@ -58,7 +58,6 @@ CUES = Path("/run/cues")
 PYTHON = ["python", "python-asyncio", "python-gevent"]
 CLIENTS = ["libcoord", "coordctl", *PYTHON, "go", "node", "java"]
 NATIVE = {"libcoord", "coordctl"}
-WANT_ONE_CLUSTER = {*NATIVE, "go"}  # at their start, they refuse even a minority of another cluster's endpoints
 
 
 def missing_for(client):

@@ -9,7 +9,7 @@ import os
 import signal
 import time
 
-from .clients import WANT_ONE_CLUSTER, path_of
+from .clients import path_of
 from .history import RIVAL
 from .network import background, dropping
 
@@ -113,11 +113,6 @@ def member_dead(stage):
     stage.site.lead(stage.site.members[1])
     yield
     stage.sleep_until(1)
-
-
-def stray_among_members(stage):
-    stage.history.may_refuse = WANT_ONE_CLUSTER
-    yield from member_dead(stage)
 
 
 def member_silent(stage):

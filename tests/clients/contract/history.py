@@ -215,7 +215,6 @@ class History:
     lagging_until: float = 0  # the clients' member lagged; if they had no other, they could not use the cluster
     paged_until: float = 0  # a gateway responded in place of the members
     refused_by: float = 0  # all calls and loops must have ended with wrongCluster by then; 0: none may
-    may_refuse: set = field(default_factory=set)  # the clients whose claims may end so all the same
     claims: list = field(default_factory=list)  # in the order in which they were asked
     loops: list = field(default_factory=list)  # the same
     calls: list = field(default_factory=list)  # the same; each job has one run

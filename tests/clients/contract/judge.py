@@ -105,8 +105,6 @@ def passed_on(history, claims):
         repeated = any(later.client == claim.client != RIVAL for later in claims[index + 1:])
         if repeated or ("granted" not in claim and wanted_until(claim) < NEVER):
             continue
-        if claim.client in history.may_refuse and claim.details.get("ended", "").startswith("wrongCluster"):
-            continue
         ready = max(history.began, history.outage_until if claim.client == RIVAL else history.unreachable_until)
         if "queued" in claim:
             due = max(ready, claim["asked"]) + HANDOVER * history.ttl

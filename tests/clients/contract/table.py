@@ -59,7 +59,7 @@ CLUSTERS = {
     "one-name": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1"), "one_name": True}),
     "one-name-for-all": (faults.member_silent,
                          {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3"), "one_name": True}),
-    "majority": (faults.stray_among_members,
+    "majority": (faults.member_dead,
                  {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3", "127.0.2.3", "127.0.6.1")}),
     "one-dead": (faults.member_dead, {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3")}),
     "one-silent": (faults.member_silent, {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3")}),

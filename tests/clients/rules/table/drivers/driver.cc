@@ -80,6 +80,10 @@ struct Call {
       auto lock = client.lock(name);
       return lock && work(*lock) ? end(lock->release()) : end(lock);
     }
+    if (verb == "campaign") {
+      auto leadership = client.campaign(name, "v");
+      return leadership && work(*leadership) ? end(leadership->resign()) : end(leadership);
+    }
     if (verb == "lead") return end(client.lead(name, "v", work));
     if (verb == "job") return end(client.run_once(name, work, {.id = "1"}));
     if (verb == "join") return end(client.join(name, "v", work, {.shards = 1}));

@@ -37,15 +37,14 @@ std::string with_port(std::string_view endpoint) {
   return is_endpoint(completed) ? completed : std::string(endpoint);
 }
 
-// Does not show the endpoint, which may be a secret.
+// Shows only a valid host, because any other text may be a secret.
 Error invalid_endpoint(std::string_view subject, std::string_view endpoint) {
   const std::size_t scheme = endpoint.find("://");
-  if (scheme == endpoint.npos)
-    return make_error(ErrorCode::kInvalidArgument, "{} is not HOST:PORT", subject);
-  const std::string_view address = endpoint.substr(scheme + 3);
-  const std::string meant = with_port(address.substr(0, address.find('/')));
-  return make_error(ErrorCode::kInvalidArgument, "{} is a URL, not HOST:PORT{}{}", subject,
-                    is_endpoint(meant) ? ": write " + meant : "",
+  const bool is_url = scheme != endpoint.npos;
+  const std::string_view address = endpoint.substr(is_url ? scheme + 3 : 0);
+  const std::string meant = with_port(is_url ? address.substr(0, address.find('/')) : address);
+  return make_error(ErrorCode::kInvalidArgument, "{} is {}not HOST:PORT{}{}", subject,
+                    is_url ? "a URL, " : "", is_endpoint(meant) ? ": write " + meant : "",
                     endpoint.starts_with("https://") ? ", and give a login file or a CA" : "");
 }
 

@@ -42,8 +42,7 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   if (stamp.origin.hasUser()) {
     command.setUser(stamp.origin.getUser());
     if (stamp.origin.hasTokenHash()) command.setTokenHash(stamp.origin.getTokenHash());
-    if (stamp.level >= kCutOffLevel && stamp.origin.hasCertificate())
-      command.setCertificate(stamp.origin.getCertificate());
+    if (stamp.origin.hasCertificate()) command.setCertificate(stamp.origin.getCertificate());
   }
   if (stamp.origin.hasIds()) command.setIds(stamp.origin.getIds());
   return command;

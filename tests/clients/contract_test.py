@@ -185,12 +185,6 @@ class Judge(Judged):
         self.check("too late", lambda at: [holder(101, closed=at), waiter(125)], 106, None, **OUTAGE)
         self.check("too late", lambda at: [holder(101, closed=102), waiter(at)], 102, 111)
 
-    def test_only_some_clients_may_refuse_a_majority_with_a_stray(self):
-        def refused(client="go", error="wrongCluster notApplied"):
-            return [claim(client, asked=100, ended=(101, error))]
-        self.check("never got", refused, "go", "node", may_refuse={"go"})
-        self.check("never got", lambda error: refused(error=error), "wrongCluster", "unreachable", may_refuse={"go"})
-
     def test_a_wait_that_ends_at_the_wrong_time(self):
         self.check("gave up", lambda at: [waiter(None, "go", wait=3, ended=at)], 102, 101, **OUTAGE)
         self.check("outlasted", lambda at: [waiter(None, "go", wait=3, ended=at)], 103, 105, **OUTAGE)

@@ -87,6 +87,7 @@ ADMINISTRATION = {
     "put /v1/config/{setting}": ("/v1/config/history-keep?value=2h",),
     "delete /v1/config/{setting}": ("/v1/config/history-keep",),
     "put /v1/auth": ("/v1/auth", {"enabled": True}),
+    "get /v1/logins": ("/v1/logins",),
     "get /v1/users": ("/v1/users",),
     "post /v1/users": ("/v1/users?name=new",),
     "put /v1/users/{user}/password": ("/v1/users/new/password", {"password": "another"}),

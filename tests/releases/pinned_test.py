@@ -12,7 +12,11 @@ from harness import BIN
 from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, SAME_FORMAT
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
-UNRELEASED = {"Command.startsFromClock", "Write.fingerprint", "LeaseEnding.kill", "LeaseEnding.killAtOnce"}
+UNRELEASED = {"Command.startsFromClock", "Write.fingerprint", "LeaseEnding.kill", "LeaseEnding.killAtOnce",
+              "Command.certificate", "AuthChange.revokeLogins", "AuthChange.restoreLogins", "AuthChange.cutOff",
+              *(f"AuthChange.Revocation.{field}" for field in ("user", "kept", "keepPassword")),
+              *(f"AuthChange.CutOffOptions.{field}" for field in ("clockMs", "omit")),
+              *(f"LoginCertificate.{field}" for field in ("fingerprint", "issuedMs", "expiresMs", "issuer"))}
 NEVER_WRITTEN = {"ShardTrouble.waiting"}  # only responses have it
 
 

@@ -251,7 +251,7 @@ void TreeConnection::check_login() {
   if (std::exchange(login_failed_, !valid.ok()) && !valid.ok()) end(valid.error());
 }
 
-// ACLs grant rights to a certificate's subject whichever user the client is. A revoked certificate
+// ACLs grant rights to a certificate's subject under any user's login. A revoked certificate
 // must lose those too, also after its user was removed.
 Status TreeConnection::check_certificate() {
   const auto connection = connection_.lock();

@@ -221,7 +221,7 @@ TEST_F(Secured, Token_Works_UntilLogout) {
   environment_["COORDCTL_TOKEN"] = lines(out(ada_ + "login")).at(0);
   EXPECT_EQ(out("coordctl lock app/l -- coordctl whoami; COORDCTL_USER=ada coordctl whoami"),
             "ada\nada\n");
-  expect_error("coordctl --user root whoami", 2, "password of \"root\"");
+  expect_error("coordctl --user root whoami", 2, "no terminal to ask for the password");
   out("coordctl logout");
   expect_error("coordctl get app/a", 8, "token");
 }

@@ -1,4 +1,4 @@
-"""No error and no log shows a key, a password or a token, however it is encoded and whichever setting it is put into.
+"""No error and no log shows a key, a password or a token, in any encoding and in any setting.
 
 The rows only provoke the errors. The table checks each result, its causes and the logs for what `secret` was given.
 """

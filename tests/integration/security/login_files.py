@@ -148,7 +148,7 @@ class Credential:
             self.test.assertIn(self.get(link), (401, None))
             self.test.assertFalse(writes_a_node(lambda: tree))
             with contextlib.suppress(subprocess.TimeoutExpired):
-                watches[1].wait(3)  # etcdctl may dial for ever
+                watches[1].wait(3)  # etcdctl may dial forever
             for watch in watches:
                 watch.kill()
                 self.test.assertNotIn("after", watch.stdout.read())

@@ -18,7 +18,7 @@ _making = threading.RLock()
 
 
 def shared(make):
-    """Calls the function once for each argument, whichever row comes first."""
+    """Calls the function once for each argument, for the row that comes first."""
     make = functools.cache(make)
 
     def get(*arguments):

@@ -10,12 +10,12 @@ const { connect, listen, pick, random, some, test } = require("./support");
 const MIB = 2 ** 20, OK = "HTTP/1.1 200 OK\r\n", OWN = `${OK}Coord-Cluster: 7\r\n`;
 const TOO_LARGE = { code: "requestTooLarge" };
 
-/** Responds with the start, then with so many MiB of the unit, and then with the end. */
+/** Responds with the start, then with so many MiB of the unit, and then with the end. `sent` is of one response. */
 async function flood(start, unit, mebibytes = Infinity, end = "") {
   const block = Buffer.from(unit.repeat(MIB / unit.length)), self = { sent: 0 };
   function* parts() {
     yield start;
-    for (let count = 0; count < mebibytes; count++, self.sent++) yield block;
+    for (let count = 0; count < mebibytes; self.sent = Math.max(self.sent, ++count)) yield block;
     yield end;
   }
   const endpoints = await listen(net.createServer((socket) =>
@@ -24,10 +24,10 @@ async function flood(start, unit, mebibytes = Infinity, end = "") {
 }
 
 test("only the start of a stranger's body is read", async (key) => {
-  const stranger = await flood(`${OK}\r\n`, "text");
-  await assert.rejects(stranger.client.get(key), { code: "unsupported", message: /200 "texttext/ });
-  await assert.rejects(stranger.client.watch(key).next(), { code: "unsupported" });
-  assert.ok(stranger.sent < 30, "more than the sockets' buffers hold");
+  const stranger = await flood(`${OK}\r\n`, "text"), client = connect({ endpoints: stranger.endpoints, timeout: "3s" });
+  await assert.rejects(client.get(key), { code: "unreachable", message: /200 "texttext/ });
+  await assert.rejects(client.watch(key).next(), { code: "unreachable" });
+  assert.ok(stranger.sent < 15, "more than the sockets' buffers hold");
 });
 
 test("endless headers fail the attempt", async (key) => {

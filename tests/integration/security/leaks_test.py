@@ -140,8 +140,8 @@ class AdministratorsFile(Leaks):
 class KeyOfTheCa(Leaks):
     def change_the_ca(self):
         self.follow("Changing the CA", page=TLS)
+        eventually("only the new issuer is shown", lambda: len({it["issuer"] for it in self.logins("")["logins"]}) == 1)
         self.follow("An administrator's changes", "The thief's leases")
-        time.sleep(10)  # the members close the old CA's connections within that time
         self.verify()
 
     def test_Page_LeavesTheThiefNothing(self):

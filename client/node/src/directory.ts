@@ -51,14 +51,14 @@ export class Directory {
     return this.#own.length <= most && this.#own.includes(address);
   }
 
-  /** A member that is cut off still answers some reads, so a read does not outweigh a failure. */
+  /** A member that is cut off still answers some reads, so a read does not outweigh its own report. */
   served(address: Address, isRead: boolean): void {
     const health = this.#health.get(address);
-    if (!health || (health !== "serves" && !isRead)) this.#note(address, "serves");
+    if (health !== "serves" && !(isRead && health === "responds")) this.#note(address, "serves");
   }
 
   failed(address: Address): void {
-    this.#note(address, "fails");
+    if (this.#health.get(address) !== "responds") this.#note(address, "fails");
     const allFail = this.rotation.every((each) => (this.#health.get(each) ?? "serves") !== "serves");
     if (this.#reread() || allFail || this.#standIns.size > 0) this.#review();
   }

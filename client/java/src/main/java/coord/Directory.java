@@ -93,14 +93,14 @@ final class Directory {
     if (rotation.contains(endpoint)) current.set(endpoint);
   }
 
-  /** A member that is cut off still answers some reads, so a read does not outweigh a failure. */
+  /** A member that is cut off still answers some reads, so a read does not outweigh its own report. */
   void served(Endpoint endpoint, boolean isRead) {
     Health known = health.get(endpoint);
-    if (known == null || known != Health.SERVES && !isRead) note(endpoint, Health.SERVES);
+    if (known != Health.SERVES && !(isRead && known == Health.RESPONDS)) note(endpoint, Health.SERVES);
   }
 
   synchronized void failed(Endpoint endpoint) {
-    note(endpoint, Health.FAILS);
+    if (health.get(endpoint) != Health.RESPONDS) note(endpoint, Health.FAILS);
     if (!standIns.isEmpty() || rotation.stream().allMatch(each -> health.containsKey(each) && !serves(each))) review();
     if (file.isEmpty() || Clock.now() < rereadAt || cluster.isClosed()) return;
     rereadAt = Clock.now() + REREAD_INTERVAL;

@@ -27,7 +27,8 @@ class Fleet(unittest.TestCase):
         self.outlast(FLEETS[:3], "freeze-learner", "--learners=2")
 
     def test_revocation_of_the_old_file_costs_no_lock(self):
-        self.outlast([*FLEETS, "node@100"], "revoke")
+        for fleets in FLEETS[:3], [FLEETS[3], "node@100"]:
+            self.outlast(fleets, "revoke")
 
     def test_slow_renewals_at_most_double_their_number(self):
         self.outlast([*FLEETS[:3], "node@100"], "slow")

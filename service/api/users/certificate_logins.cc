@@ -49,6 +49,12 @@ void CertificateLogins::refuse(MeteredLink& link) {
   refused_.emplace(api_.deps.clock.now() + delay, link.number);
 }
 
+void CertificateLogins::refuse_revoked(MeteredLink& link) {
+  if (!link.is_listed() || link.has_other_login || link.opened >= rules_changed_)
+    return refuse(link);
+  link.close->fulfill();
+}
+
 void CertificateLogins::reconnect(std::string_view user) {
   for (auto [at, end] = logins_of(user); at != end; ++at) {
     for (const auto& [number, link] : at->second.links) {
@@ -95,6 +101,7 @@ std::optional<std::uint64_t> CertificateLogins::first_expiry_ms() const {
 void CertificateLogins::follow_rules() {
   const std::uint64_t version = api_.gate.rules_version();
   if (std::exchange(rules_version_, version) == version || !api_.gate.enabled()) return;
+  rules_changed_ = api_.deps.clock.now();
   for (const Login& login : logins_ | std::views::values) {
     if (api_.gate.check_login(login.caller).ok()) continue;
     for (MeteredLink* link : login.links | std::views::values) {

@@ -34,6 +34,9 @@ class CertificateLogins final {
   // The certificate has not logged in. Closes the connection after 5 to 10 s, unless it has another
   // login by then. Closing it at once would make its client loop through handshakes.
   void refuse(MeteredLink& link);
+  // The same for a revoked one. A connection from before the revocation, which had not been used,
+  // closes at once like the others, because its client may have the new file.
+  void refuse_revoked(MeteredLink& link);
   // Closes the connections of that user, a few at a time.
   void reconnect(std::string_view user);
 
@@ -64,6 +67,7 @@ class CertificateLogins final {
   Context& api_;
   Logins logins_;
   std::uint64_t rules_version_ = 0;  // by which all logins were checked
+  Instant rules_changed_;
   // These hold the numbers of links, which may have closed since.
   std::multimap<Instant, std::uint64_t> refused_;  // when each begins to leave
   std::deque<std::uint64_t> reconnecting_;

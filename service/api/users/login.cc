@@ -523,7 +523,9 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   }
   const auto certificate =
       how == kByCertificate && !identity.by_default ? connection.peer.certificate : nullptr;
-  if (certificate != nullptr && (lacks_login || is_revoked) && connection.is_stranger({}))
+  if (certificate != nullptr && is_revoked)
+    api.certificate_logins->refuse_revoked(*connection.caller->link);
+  if (certificate != nullptr && lacks_login && connection.is_stranger({}))
     api.certificate_logins->refuse(*connection.caller->link);
   // Only now is it known whose share the connection is. A refused one must not cost a token.
   ClientQuotas::Slot slot;

@@ -50,6 +50,13 @@ class Revocations(Secured):
         self.ctl("user restore-logins billing")
         self.expect(leaked=True)
 
+    def test_UnusedConnection_ClosesInsteadOfBeingRefused(self):
+        self.start()
+        stale = Credential(self, "billing.pem")
+        self.assertEqual(stale.get(unused := stale.link(), "/livez"), 200)
+        self.ctl("user revoke-logins billing")
+        self.assertEqual([stale.get(unused), stale.get(stale.link())], [None, 401])
+
     def audit(self):
         return map(json.loads, (self.member.data / "audit.log").read_text().splitlines())
 

@@ -759,6 +759,7 @@ class Operations(Case):
     def test_users_and_roles(self):
         call("POST", "/v1/users", {"name": "ada", "password": "first"}, status=201)
         call("PUT", "/v1/users/ada/password", {"password": "second"})
+        self.assertEqual(call("GET", "/v1/logins?user=ada")["logins"], [])
         call("PUT", "/v1/users/ada/roles/admin")
         call("POST", "/v1/roles?name=reader", status=201)
         call("POST", "/v1/roles/reader/rules", {"right": "read", "key": "a/", "prefix": True})

@@ -53,6 +53,12 @@ class Single(Cluster):
         assert response.status < 300, f"{method} {target}: {response.body}"
         return response.json()
 
+    def past_tokens(self, lock, query=""):
+        """A page also ends when its slice of time does."""
+        page = self.call("GET", f"lock-history/{lock}{query}")
+        rest = self.past_tokens(lock, f"?cursor={page['cursor']}") if page["more"] else []
+        return [hold["token"] for hold in page["holds"]] + rest
+
     def log_in(self):
         token = self.call("POST", "login", {"user": "root", "password": PASSWORD})["token"]
         self.headers = {"Authorization": f"Bearer {token}"}
@@ -294,8 +300,7 @@ def everything(single, restored=False):
         for target in "history/often", "history/checkpointed/5000", "kv/?prefix&revision=12":
             answers[target] = single.call("GET", target)
         if single.level >= 9:  # only a member that has applied an end knows its cause
-            answers["past holds"] = [[hold["token"] for hold in single.call("GET", f"lock-history/{name}")["holds"]]
-                                     for name in ("checkpointed-past", "logged-past")]
+            answers["past holds"] = [single.past_tokens(name) for name in ("checkpointed-past", "logged-past")]
         answers["retries"] = [single.increment_once(each["id"]) for each in answers["sessions"]["sessions"]
                               if each["name"] == "holder"]
     if single.level >= 4:

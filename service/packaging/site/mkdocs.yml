@@ -127,6 +127,7 @@ nav:
           - tests/ageing/README.md
           - tests/bench/README.md
           - tests/clients/contract/README.md
+          - tests/clients/rules/README.md
           - tests/console/README.md
           - tests/containers/README.md
           - tests/etcd/README.md

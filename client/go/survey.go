@@ -121,6 +121,10 @@ func (d *directory) prepare(link *connection, greets bool) {
 			if took := uptime() - began; took > overlapAfter {
 				d.calmAt = uptime() + calmPause(took)
 			}
+			// A TLS handshake is a response. Otherwise a slow one would be wasted, and cost another elsewhere.
+			if link.settings != nil {
+				t.askedAt = uptime()
+			}
 		}
 		// A member closes a new connection that stays silent.
 		if opened && (greets || d.waiting == 0) {

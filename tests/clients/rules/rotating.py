@@ -1,9 +1,10 @@
 """A login file is replaced, and its old certificate stops working."""
 
+import functools
 import json
 import time
 
-from table import CLIENTS, CURVE, HTTP, LIBRARIES, always, refusal, row, secret
+from table import CLIENTS, CURVE, HTTP, LIBRARIES, SILENCE, always, refusal, row, secret
 
 TTL = 30
 REFUSED = "^unauthenticated "
@@ -153,6 +154,32 @@ def stale_file_costs_few_handshakes_and_the_loops_return(s):
         service.feeds.pop(0).expect(REFUSED)
     for feed in service.feeds:
         feed.expect_running()
+
+
+@row(CLIENTS, "timing")
+def slow_handshake_carries_the_next_renewal(s):
+    """A revocation closes the connections of a whole fleet, whose members then have no time for second handshakes."""
+    inner, hellos = s.proxy(tls=True), []
+    outer = [s.proxy(inner) for _ in range(3)]
+    hold = s.client(login=s.login(outer), STAY="true", ttl=10).hold("lock", s.name)
+    time.sleep(2)  # so that the next dial is no spare connection of its start
+
+    def complete_only_the_first(proxy, request):
+        proxy.delay = 0 if hellos else 1.5
+        hellos.append((proxy, request.connection))
+        return None if hellos[0] == hellos[-1] else SILENCE
+    for proxy in outer:
+        proxy.down()
+    for proxy in outer:
+        proxy.script = functools.partial(complete_only_the_first, proxy)
+        proxy.up()
+    s.until("it dials", lambda: hellos)
+    inner.requests.clear()
+    if s.kind in HTTP:
+        s.until("it renews", lambda: inner.sent("/renew"), 2.3)
+    else:
+        time.sleep(10)
+    hold.expect_running()
 
 
 @row(["node", "java"])

@@ -58,6 +58,7 @@ class Proxy:
     def __init__(self, target, script=None, host="127.0.0.1", port=None, tls=None):
         self.target, self.script, self.tls = target, script, tls
         self.host, self.port = host, port or free_port()
+        self.address = str(self)  # so that it can be another proxy's target
         self.delay = 0  # of each response, in seconds
         self.members = None  # the proxies that /v1/members lists; the first one leads
         self.version = None  # for the header Coord-Members; "" removes it

@@ -13,7 +13,7 @@ import unittest
 import urllib.parse
 import urllib.request
 
-from harness import ROOT, Cluster, eventually, free_port, skip
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip
 
 FILES = ROOT / "service/packaging/monitoring"
 # Quotes, a backslash, a letter beyond ASCII, and a byte that is not UTF-8.
@@ -77,7 +77,19 @@ class Prometheus(unittest.TestCase):
         eventually("it leads", lambda: member.request("POST", election).status == 200)
         fetch(member.address, "/metrics")
         eventually("it ends", lambda: member.request("DELETE", f"/v1/sessions/{worker}").status in (200, 404))
+        cls.connect_a_user()
         eventually("all members are scraped", lambda: len(cls.query("coord_has_leader == 1")) == 6)
+
+    @classmethod
+    def connect_a_user(cls):
+        """For `coord_login_expiry_timestamp_seconds`."""
+        files = cls.secure.directory / "tls"
+        cls.secure.coordctl("user", "add", "app", "--no-password")
+        cls.secure.coordctl("cert", "issue", str(files), "--user", "app")
+        watcher = cls.enterClassContext(subprocess.Popen(
+            [BIN / "coordctl", "--endpoints", cls.secure.endpoints, *cls.secure.ctl_flags, "--tls-cert",
+             files / "app.crt", "--tls-key", files / "app.key", "watch", "unused"], env=ENVIRONMENT))
+        cls.addClassCleanup(watcher.kill)
 
     @classmethod
     def api(cls, path, **parameters):

@@ -17,9 +17,9 @@ coord_test(coordctl_integration_test
            DEPS integration_load OpenSSL::Crypto LABELS integration
            SLOW ThatItCannotSignal ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
                 TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation HungCommand_ OuterExpiry_
-           # coordctl allows a second or less for a hint or a logout, whatever --timeout is.
+           # coordctl allows a second or less for a hint, a logout or the leader, whatever --timeout is.
            TIMING BadKeysAndValues WatchOfAPrefix GetsATokenThatEndsWithIt WhenNoMemberRuns
-                  PeerPortAsEndpoint HandOver_ CommandPastItsMaxTime_ Jobs.Grace_ LongGrace_)
+                  PeerPortAsEndpoint HandOver_ CommandPastItsMaxTime_ Jobs.Grace_ LongGrace_ IsolatedEndpoint_)
 add_dependencies(coordctl_integration_test coordctl coordd)
 
 coord_python_test(Init.WritesAndRenewsItsFiles init_test.py FIRST_TIER)

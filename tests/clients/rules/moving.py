@@ -143,14 +143,16 @@ def client_finds_the_successor_of_its_only_member(s, version):
 
 @row(HTTP, "slow")
 def each_higher_version_gives_one_fetch_after_a_random_delay(s):
-    proxy, delays, began = s.proxy(), [], time.monotonic()
+    # A response has the version of its own time, so the next one must not be set before it.
+    answered, delays, began = [], [], time.monotonic()
+    proxy = s.proxy(script=always(FETCH, lambda text: answered.append(text) or text))
     proxy.version = 1
     (client := s.client(endpoints=proxy)).call("get", "k")
     time.sleep(3)  # for the fetches of a new client
     first = len(proxy.sent(FETCH))
     for proxy.version in range(2, 12):
-        count, raised_at = len(proxy.sent(FETCH)), time.monotonic()
-        s.until("it fetches", lambda: client.call("get", "k") and len(proxy.sent(FETCH)) > count, 4)
+        count, raised_at = len(answered), time.monotonic()
+        s.until("it fetches", lambda: client.call("get", "k") and len(answered) > count, 4)
         delays.append(time.monotonic() - raised_at)
     for _ in range(40):
         client.call("get", "k")

@@ -14,15 +14,17 @@ var endpointsLine = regexp.MustCompile(`(?im)^endpoints[ \t]*[=:]([^#\n]*)`)
 // useLoginFile fills in the endpoints where they are unset, and withTLS also the CA and the
 // certificate. The path may be empty.
 func (c *Config) useLoginFile(path string, withTLS bool) error {
-	if path == "" {
+	givesCA := withTLS && c.CAFile == "" && (c.TLS == nil || c.TLS.RootCAs == nil)
+	givesCertificate := withTLS && !c.hasCertificate()
+	if path == "" || !(givesCA || givesCertificate || c.Endpoints == "") {
 		return nil
 	} else if err := checkIsPath("Config.Login (COORDCTL_LOGIN)", path); err != nil {
 		return err
 	}
-	if withTLS && c.CAFile == "" && (c.TLS == nil || c.TLS.RootCAs == nil) {
+	if givesCA {
 		c.CAFile = path
 	}
-	if withTLS && !c.hasCertificate() {
+	if givesCertificate {
 		c.CertFile, c.KeyFile = path, path
 	}
 	if c.Endpoints != "" {

@@ -29,19 +29,20 @@ export function readSettings(options: ClientOptions) {
   let env: Variables = Object.fromEntries(Object.entries(options.env ?? process.env)
     .filter(([name]) => name.startsWith("COORDCTL_")).map(([name, value]) => [name, trimLine(value)]));
   if (options.login) env = { COORDCTL_LOGIN: options.login, COORDCTL_TIMEOUT: env.COORDCTL_TIMEOUT };
-  const login = pathIn("login or COORDCTL_LOGIN", env.COORDCTL_LOGIN);
-  if (env.COORDCTL_ENDPOINT && !(options.endpoints || env.COORDCTL_ENDPOINTS || login)) {
+  const hasLogin = !!env.COORDCTL_LOGIN;
+  if (env.COORDCTL_ENDPOINT && !(options.endpoints || env.COORDCTL_ENDPOINTS || hasLogin)) {
     throw invalid("COORDCTL_ENDPOINT has no effect: set COORDCTL_ENDPOINTS instead, or unset it");
   }
-  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || (login ? undefined : "127.0.0.1"));
+  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || (hasLogin ? undefined : "127.0.0.1"));
   if (endpoints === undefined && options.tls === false && !options.login) {
     throw invalid("COORDCTL_LOGIN needs TLS: leave out tls: false, or give other endpoints");
   }
+  const endpointsFile = endpoints === undefined ? loginIn(env) : undefined;
   return {
-    addresses: endpoints === undefined ? endpointsIn(login!, readLogin(login!))
+    addresses: endpointsFile ? endpointsIn(endpointsFile, readLogin(endpointsFile))
       : parseEndpoints([endpoints].flat().join(), options.endpoints ? "the option endpoints" : "COORDCTL_ENDPOINTS"),
     /** The login file, if the addresses are from its line. */
-    endpointsFile: endpoints === undefined ? login : undefined,
+    endpointsFile,
     stay: options.stay ?? switchIn("COORDCTL_STAY", env),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
     ttl: milliseconds("ttl", options.ttl ?? 10_000, TTL_MS_MIN),
@@ -61,6 +62,11 @@ export function rereadEndpoints(login: string): Address[] | undefined {
   }
 }
 
+/** Only for a file that is used, because options may replace all of a stale variable's. */
+function loginIn(env: Variables): string | undefined {
+  return pathIn("login or COORDCTL_LOGIN", env.COORDCTL_LOGIN);
+}
+
 function readLogin(login: string): string {
   try {
     return readPem(login);
@@ -77,14 +83,14 @@ function endpointsIn(login: string, text: string): Address[] {
 
 function readTls(options: ClientOptions, env: Variables) {
   if (options.tls === false && !options.login) env = {};
-  const login = env.COORDCTL_LOGIN, inCode = options.certFile || options.keyFile;
-  if (inCode ? options.login : login && (env.COORDCTL_TLS_CERT || env.COORDCTL_TLS_KEY)) {
-    throw invalid(`both the login file ${login} and a client certificate are given: remove one`);
+  const inCode = options.certFile || options.keyFile;
+  if (inCode ? options.login : env.COORDCTL_LOGIN && (env.COORDCTL_TLS_CERT || env.COORDCTL_TLS_KEY)) {
+    throw invalid(`both the login file ${loginIn(env)} and a client certificate are given: remove one`);
   }
   const pair = inCode ? [options.certFile, options.keyFile]
-    : [env.COORDCTL_TLS_CERT || login, env.COORDCTL_TLS_KEY || login];
+    : [env.COORDCTL_TLS_CERT || loginIn(env), env.COORDCTL_TLS_KEY || loginIn(env)];
   if (!pair[0] !== !pair[1]) throw invalid("a client certificate and its key go together");
-  const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || login, "tls");
+  const ca = pathIn("caFile or COORDCTL_TLS_CA", options.caFile || env.COORDCTL_TLS_CA || loginIn(env), "tls");
   const cert = pathIn("certFile or COORDCTL_TLS_CERT", pair[0], "tls");
   const key = pathIn("keyFile or COORDCTL_TLS_KEY", pair[1], "tls");
   return options.tls || switchIn("COORDCTL_TLS", env) || ca || cert ? { ca, cert, key } : undefined;

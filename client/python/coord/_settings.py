@@ -59,8 +59,13 @@ class Settings:
 class LoginFile:
     """One PEM file with a line of endpoints, a user's key and certificate, and the CA."""
 
-    path: str = ""  # empty without one
+    setting: str = ""  # empty without one
     is_argument: bool = False
+
+    @property
+    def path(self) -> str:
+        """Checked only when it is used, because arguments may replace all of a stale variable's file."""
+        return _absolute(self.setting, "login (COORDCTL_LOGIN)")
 
     def variable(self, name: str) -> str:
         """One for the endpoints, TLS or credentials. The argument `login` hides these."""
@@ -81,10 +86,9 @@ def _absolute(file: File, setting: str) -> str:
 
 
 def read_login(given: File | None) -> LoginFile:
-    path = _variable("LOGIN") if given is None else os.fspath(given)
     if given == "":
         raise invalid("login is empty: pass the path of a login file")
-    return LoginFile(path and _absolute(path, "login (COORDCTL_LOGIN)"), given is not None)
+    return LoginFile(_variable("LOGIN") if given is None else os.fspath(given), given is not None)
 
 
 def read_endpoints_line(path: str) -> list[str]:
@@ -103,11 +107,11 @@ def read_endpoints(given: str | Sequence[str] | None, login: LoginFile, tls: boo
     """Also returns the login file, if they came from it."""
     source = "COORDCTL_ENDPOINTS" if given is None else "the argument endpoints"
     if given is None and not (given := login.variable("ENDPOINTS")):
-        if login.path and tls is False and not login.is_argument:
+        if login.setting and tls is False and not login.is_argument:
             raise invalid("COORDCTL_LOGIN needs TLS: leave out tls=False, or pass other endpoints")
-        if not login.path and _variable("ENDPOINT"):
+        if not login.setting and _variable("ENDPOINT"):
             raise invalid("COORDCTL_ENDPOINT has no effect: set COORDCTL_ENDPOINTS instead, or unset it")
-        if login.path:
+        if login.setting:
             return read_endpoints_line(login.path), login.path
         given = "127.0.0.1"
     return _parse_endpoints(given if isinstance(given, str) else ",".join(given), source), ""
@@ -157,7 +161,7 @@ def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File 
         ca = ca or login.variable("TLS_CA")
         if not are_arguments:
             cert, key = login.variable("TLS_CERT"), login.variable("TLS_KEY")
-    if login.is_argument or (login.path and enable is not False):
+    if login.is_argument or (login.setting and enable is not False):
         if not cert and not key:
             cert = key = login.path
         elif are_arguments == login.is_argument:

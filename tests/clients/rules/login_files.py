@@ -122,7 +122,7 @@ def code_overrides_the_variables_file(s):
                              "tls_key": pki.folder / "n1.key"}, AS_NOBODY)])
     if s.kind in HTTP:  # coordctl checks the file even if its flags replace all of it
         s.check([("unusable", {"LOGIN": s.login(member, pki.key), "TLS_CERT": "missing.crt"} | guest(s), AS_GUEST),
-                 ("missing", {"LOGIN": "missing.pem"} | reached | guest(s), AS_GUEST)])
+                 ("missing", {"LOGIN": "missing"} | reached | guest(s), AS_GUEST)])
 
 
 @row(["python", "asyncio", "node"])

@@ -129,11 +129,9 @@ public final class Settings {
     return values.getOrDefault(name, variables.getOrDefault(name, ""));
   }
 
-  /** A key or a token may have been put into any setting. Later errors show only values that have passed here. */
+  /** A key or a token may have been put into any setting. The files for TLS are checked only if they are used. */
   void refuseMisplacedSecrets() {
-    for (String each : List.of("LOGIN", "TLS_CA", "TLS_CERT", "TLS_KEY", "PASSWORD_FILE")) {
-      requirePath((values.containsKey(each) ? "the setting for " : "") + "COORDCTL_" + each, get(each));
-    }
+    path("PASSWORD_FILE");
     if (tokenFile != null) requirePath("tokenFile", tokenFile.toString());
     if (NO_USER.matcher(get("USER")).find()) {
       throw new CoordException("invalidArgument", "the user's name looks like a key or a token");
@@ -142,7 +140,7 @@ public final class Settings {
 
   /** Returns the login file if the addresses are from its line, or else "". */
   String endpointsFile() {
-    return get("ENDPOINTS").isEmpty() ? get("LOGIN") : "";
+    return get("ENDPOINTS").isEmpty() ? path("LOGIN") : "";
   }
 
   List<Endpoint> parseEndpoints() {
@@ -183,11 +181,17 @@ public final class Settings {
     boolean replacesVariable = !values.containsKey("LOGIN") && (given != null || values.containsKey("TLS_CERT"));
     if (!get("LOGIN").isEmpty() && hasCertificate && !replacesVariable) {
       throw new CoordException("invalidArgument",
-          "both the login file " + get("LOGIN") + " and a client certificate or SSLContext are given: remove one");
+          "both the login file " + path("LOGIN") + " and a client certificate or SSLContext are given: remove one");
     }
     if (given != null) return () -> given;
     if (!wanted && !hasCertificate && tlsFile("TLS_CA").isEmpty()) return null;
     return new Tls(tlsFile("TLS_CA"), tlsFile("TLS_CERT"), tlsFile("TLS_KEY"), threads);
+  }
+
+  /** Returns the setting, which errors may then show. */
+  private String path(String name) {
+    requirePath((values.containsKey(name) ? "the setting for " : "") + "COORDCTL_" + name, get(name));
+    return get(name);
   }
 
   private static void requirePath(String setting, String value) {
@@ -229,7 +233,7 @@ public final class Settings {
   }
 
   private String tlsFile(String name) {
-    return get(name).isEmpty() ? get("LOGIN") : get(name);
+    return path(get(name).isEmpty() ? "LOGIN" : name);
   }
 
   private Settings set(String name, String value) {

@@ -177,11 +177,11 @@ class World {
     ClientOptions options;
     options.name = fmt::format("c{}", host);
     options.endpoints.clear();
-    if (swarm_.jobs) {
+    // Few cuts outlast the default TTL, so hardly any holder would lose its lock.
+    if (swarm_.jobs || (swarm_.client_cut_every > Duration(0) && swarm_.shards == 0))
       options.session_ttl = seconds(3);
-      // As for a lock, a call fails if it reaches no leader within the timeout.
-      options.timeout = std::chrono::minutes(10);
-    }
+    // As for a lock, a job's call fails if it reaches no leader within the timeout.
+    if (swarm_.jobs) options.timeout = std::chrono::minutes(10);
     if (swarm_.access) {
       options.user = kAdministrator;
       options.password = kAdministrator;

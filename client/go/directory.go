@@ -296,6 +296,9 @@ func (d *directory) put(link *connection, failure *Error) {
 		if t.open--; lost && t.open == 0 {
 			t.failedAt, t.opened = uptime(), 0
 		}
+		if lost && d.count(func(t *target) bool { return t.open > 0 }) == 0 {
+			d.crowdedUntil = uptime() + clamp(d.shortestTTL*2/3, 0, calmPauseMax)
+		}
 		if lost {
 			d.noteTrouble()
 		}

@@ -24,12 +24,13 @@ const (
 
 // A standby is part of the directory, and under its mutex.
 type standby struct {
-	shortestTTL time.Duration // of the sessions since there were none; 0 while there are none
-	calmAt      time.Duration // after a slow handshake, the end of the pause for connections that can wait
-	busy        bool          // a call was made since the last round, so it matters who leads
-	troubledAt  time.Duration
-	round       *time.Timer
-	roundAt     time.Duration
+	shortestTTL  time.Duration // of the sessions since there were none; 0 while there are none
+	calmAt       time.Duration // after a slow handshake, the end of the pause for connections that can wait
+	crowdedUntil time.Duration // after the last connection was closed, as by a revocation, a whole fleet may be dialling
+	busy         bool          // a call was made since the last round, so it matters who leads
+	troubledAt   time.Duration
+	round        *time.Timer
+	roundAt      time.Duration
 }
 
 // calmPause draws the pause after a handshake that took so long.
@@ -62,7 +63,7 @@ func (d *directory) runRound() {
 	d.choose()
 	standing, missing := d.standing()
 	d.closeIdle(func(link *connection) bool { return !contains(standing, link) && uptime()-link.servedAt > idleMax })
-	if uptime() < d.calmAt {
+	if uptime() < d.calmAt || uptime() < d.crowdedUntil {
 		// Other clients of the fleet may still have no connection at all.
 	} else if missing > 0 {
 		d.replenish(standing)

@@ -65,7 +65,11 @@ func (d *directory) mayDial(t *target) bool {
 			pending, latest = pending+1, clamp(other.dialedAt, latest, forever)
 		}
 	}
-	return t.open > 0 || uptime() >= latest+pending*clamp(d.shortestTTL/4, 0, staggerMax)
+	stagger := clamp(d.shortestTTL/4, 0, staggerMax)
+	if latest < d.crowdedUntil {
+		stagger *= 2
+	}
+	return t.open > 0 || uptime() >= latest+pending*stagger
 }
 
 // connect opens a connection for the waiting requests. After a failure, it opens one at a time. Each

@@ -34,6 +34,25 @@ func TestFurtherDial_WaitsItsTurn_ForEachPendingOne(t *testing.T) {
 	expect("the second has connected", true)
 }
 
+func TestFurtherDial_WaitsLonger_AfterTheLastConnectionWasClosed(t *testing.T) {
+	d := newDirectory(nil, []string{"a:1", "b:1"})
+	d.shortestTTL = 10 * time.Second
+	first, second := d.targets[0], d.targets[1]
+	first.seen, first.open, second.open = &view{}, 1, 1
+	mayDialAfter := func(pending time.Duration) bool {
+		first.preparing, first.dialedAt = []*connection{{}}, uptime()-pending
+		return d.mayDial(&target{})
+	}
+	d.put(&connection{target: first}, &Error{})
+	if !mayDialAfter(staggerMax) {
+		t.Error("it waits longer although a connection is left")
+	}
+	d.put(&connection{target: second}, &Error{})
+	if mayDialAfter(staggerMax) || !mayDialAfter(2*staggerMax) {
+		t.Error("it does not wait twice as long")
+	}
+}
+
 func TestStayingReader_WantsASpare_OnlyWhileItsMemberKnowsNoLeader(t *testing.T) {
 	d := newDirectory(nil, []string{"a:1", "b:1"})
 	d.home, d.chosen = d.targets[0], d.targets[0]

@@ -30,6 +30,9 @@ class Fleet(unittest.TestCase):
         for fleets in FLEETS[:3], [FLEETS[3], "node@100"]:
             self.outlast(fleets, "revoke")
 
+    def test_rotation_costs_no_lock(self):
+        self.outlast(FLEETS[:3], "rotate")
+
     def test_slow_renewals_at_most_double_their_number(self):
         self.outlast([*FLEETS[:3], "node@100"], "slow")
 

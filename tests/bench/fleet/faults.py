@@ -29,14 +29,15 @@ from .clients import Fleet, missing_for, prepare
 from .slowness import add_relays, slow_down
 
 SIGNALS = {"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "stop": signal.SIGTERM}
-FAULTS = ("none", *SIGNALS, *(f"{each}-learner" for each in SIGNALS), "rolling", "restart", "slow", "revoke")
+REVOCATIONS = ("rotate", "revoke")
+FAULTS = ("none", *SIGNALS, *(f"{each}-learner" for each in SIGNALS), "rolling", "restart", "slow", *REVOCATIONS)
 # A session that nobody renews ends within a TTL of the cluster's return, whatever its grace period.
 LOSS_SHOWS_S = 10 + 1
 COUNTED_S = 8  # the time after a fault in which new connections count
 PATIENCE_S = 120  # for the cluster to serve again under a storm of clients
 LOSSES = ("locks_lost", "places_lost", "reported_lost")
 LIMITS = {"kill": {"new_connections": 1.0}, "restart": {"all_lead_s": 60.0}, "slow": {"renewals_ratio": 2.0},
-          "revoke": {"elections": 0.0, "old_file_works": 0.0}}
+          **dict.fromkeys(REVOCATIONS, {"elections": 0.0, "old_file_works": 0.0})}
 
 
 def idle(options: Namespace) -> None:
@@ -58,8 +59,8 @@ def idle(options: Namespace) -> None:
         sys.exit("--faults restart needs --role leaders")
     if "slow" in options.faults and (options.faults != ["slow"] or systems != ["coord"]):
         sys.exit("--faults slow is only for Coord, and its relays would change the other faults")
-    if "revoke" in options.faults and (systems != ["coord"] or options.login != "certificate"):
-        sys.exit("--faults revoke is only for Coord, with certificates")
+    if set(REVOCATIONS) & set(options.faults) and (systems != ["coord"] or options.login != "certificate"):
+        sys.exit("--faults rotate and revoke are only for Coord, with certificates")
     if not options.learners and any(each.endswith("-learner") for each in options.faults):
         sys.exit("a learner's fault needs --learners")
     if options.learners and systems != ["coord"]:
@@ -143,8 +144,8 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
                     figures |= measure_idle(fleet, options.duration) | fleet.losses(cluster.members[0])
                 elif fault == "slow":
                     figures |= slow_down(fleet, links) | fleet.losses(cluster.members[0])
-                elif fault == "revoke":
-                    figures |= revoke_old_file(fleet)
+                elif fault in REVOCATIONS:
+                    figures |= revoke_old_file(fleet, reconnects=fault == "rotate")
                 else:
                     figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause, run)
                 yield f"{fault} {run}", figures
@@ -214,8 +215,8 @@ def outlast(fleet: Fleet, fault: str, pause: float, run: int) -> Figures:
     return {"served_s": served_s, "new_connections": (opened[1] - opened[0]) / fleet.size} | fleet.losses(survivor)
 
 
-def revoke_old_file(fleet: Fleet) -> Figures:
-    """The clients have the new certificate, but all their connections still have the old one."""
+def revoke_old_file(fleet: Fleet, reconnects: bool) -> Figures:
+    """The clients have the new certificate. Without `reconnects`, all their connections still have the old one."""
     cluster, file = fleet.cluster, Path(fleet.settings["TLS_CERT"])
     old = str(shutil.copy(file, file.with_suffix(".old")))
 
@@ -223,12 +224,14 @@ def revoke_old_file(fleet: Fleet) -> Figures:
         return int(cluster.members[0].served("GET", "/v1/status").json()["term"])
     cluster.coordctl("cert", "issue", str(file.parent), "--renew", "--user", file.stem)
     first_term, opened = term(), tcp_figure("PassiveOpens")
+    if reconnects:
+        cluster.coordctl("user", "logins", file.stem, "--reconnect")
     cluster.coordctl("--timeout=60s", "user", "revoke-logins", file.stem, "--keep", str(file))
     time.sleep(LOSS_SHOWS_S)
     figures: Figures = {"new_connections": (tcp_figure("PassiveOpens") - opened) / fleet.size}
     settings = {f"COORDCTL_{name}": value for name, value in (fleet.settings | {"TLS_CERT": old}).items()}
     tried = subprocess.run([BIN / "coordctl", "whoami"], env=ENVIRONMENT | settings, capture_output=True)
-    figures |= {"elections": term() - first_term, "old_file_works": int(b"is revoked" not in tried.stderr)}
+    figures |= {"elections": int(term() != first_term), "old_file_works": int(b"is revoked" not in tried.stderr)}
     return figures | fleet.losses(cluster.members[0])
 
 

@@ -183,7 +183,12 @@ Status Gate::check_proof(const Caller& caller, std::uint64_t now_ms) const {
 
 Status Gate::authenticate(const Caller& caller) const {
   if (shuts_out(caller)) return make_error(ErrorCode::kPermissionDenied, "{}", kShutOutText);
-  return applies_to(caller) || caller.by_default ? check_login(caller) : Status::success();
+  if (!applies_to(caller) && !caller.by_default) return Status::success();
+  Status status = check_login(caller);
+  if (status.ok() || caller.link == nullptr || !deps_.close_if_ended(*caller.link)) return status;
+  // A client with a new file must dial again, and a refusal would end the watches of etcd's.
+  return make_error(ErrorCode::kNoQuorum,
+                    "this connection is closing, because its login has ended");
 }
 
 Status Gate::may_administer(const Caller& caller) const {

@@ -17,6 +17,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -111,6 +112,8 @@ class Gate final {
     AuditLog& audit;
     const Issuers& issuers;
     Clock clock;
+    // Returns true, and closes the connection now, if that only waits for its turn to be closed.
+    std::function<bool(MeteredLink&)> close_if_ended;
   };
   explicit Gate(Dependencies dependencies);
 

@@ -44,7 +44,8 @@ struct MeteredLink final : ClientLink {
   bool has_other_login = false;                  // it has logged in without its certificate
   bool was_refused = false;                      // its certificate has failed to log in
   bool is_queued = false;                        // it waits for its turn to reconnect
-  std::uint32_t changing_rights = 0;             // its calls of Auth.change in progress
+  bool has_ended = false;             // its login has, and it waits for its turn to close
+  std::uint32_t changing_rights = 0;  // its calls of Auth.change in progress
 
   ~MeteredLink() noexcept {}
   bool is_listed() const { return close.get() != nullptr; }

@@ -20,6 +20,8 @@ constexpr std::uint64_t kRefusedMsMin = 5000;
 constexpr std::uint64_t kRefusedMsMax = 7500;
 // Of the whole cluster. Each costs a handshake.
 constexpr std::size_t kReconnectionsPerSecond = 200;
+// Each takes about 0.1 ms, so a fleet's connections in one turn would cause an election.
+constexpr std::size_t kClosingsPerTurn = 8;
 constexpr milliseconds kShortLifetime = std::chrono::days(7);
 
 }  // namespace
@@ -97,7 +99,7 @@ std::optional<std::uint64_t> CertificateLogins::first_expiry_ms() const {
   return first;
 }
 
-// A request that comes first is refused, so the closing only spares its client that error.
+// The gate serves no request of an ended login, so the closing may take its time.
 void CertificateLogins::follow_rules() {
   const std::uint64_t version = api_.gate.rules_version();
   if (std::exchange(rules_version_, version) == version || !api_.gate.enabled()) return;
@@ -108,10 +110,24 @@ void CertificateLogins::follow_rules() {
       // An administrator who has ended the own login still gets the response.
       if (link->changing_rights > 0) {
         leave(*link);
-      } else {
-        link->close->fulfill();
+      } else if (!std::exchange(link->has_ended, true)) {
+        ended_.push_back(link->number);
       }
     }
+  }
+  if (!ended_.empty() && (!closing_ || closing_->done())) closing_.emplace(close_ended());
+}
+
+bool CertificateLogins::close_if_ended(MeteredLink& link) {
+  if (link.has_ended && link.is_listed()) link.close->fulfill();
+  return link.has_ended;
+}
+
+rpc::Task<void> CertificateLogins::close_ended() {
+  for (std::size_t count = 1; !ended_.empty(); ++count) {
+    if (MeteredLink* link = find_link(ended_.front())) link->close->fulfill();
+    ended_.pop_front();
+    if (count % kClosingsPerTurn == 0) co_await api_.deps.clock.timer.afterDelay(0 * kj::SECONDS);
   }
 }
 

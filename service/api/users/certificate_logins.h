@@ -16,6 +16,7 @@
 #include <utility>
 
 #include "schema/records.h"
+#include "schema/rpc/task.h"
 #include "service/auth/gate.h"
 
 namespace coord::service {
@@ -46,8 +47,10 @@ class CertificateLogins final {
   // because a machine renews that one.
   std::optional<std::uint64_t> first_expiry_ms() const;
 
-  // Closes the connections whose logins have ended.
+  // Closes the connections whose logins have ended, a few in each turn of the loop.
   void follow_rules();
+  // Lets one of those skip the queue. Returns false for any other connection.
+  static bool close_if_ended(MeteredLink& link);
   // Must be called periodically.
   void poll();
 
@@ -63,6 +66,7 @@ class CertificateLogins final {
   std::pair<Logins::const_iterator, Logins::const_iterator> logins_of(std::string_view user) const;
   MeteredLink* find_link(std::uint64_t number) const;
   void leave(MeteredLink& link);
+  rpc::Task<void> close_ended();
 
   Context& api_;
   Logins logins_;
@@ -70,9 +74,11 @@ class CertificateLogins final {
   Instant rules_changed_;
   // These hold the numbers of links, which may have closed since.
   std::multimap<Instant, std::uint64_t> refused_;  // when each begins to leave
+  std::deque<std::uint64_t> ended_;
   std::deque<std::uint64_t> reconnecting_;
   std::deque<std::pair<Instant, std::uint64_t>> leaving_;  // when each is closed in any case
   Instant polled_;
+  std::optional<rpc::Task<void>> closing_;  // last: it uses the members above
 };
 
 }  // namespace coord::service

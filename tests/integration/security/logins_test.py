@@ -3,6 +3,7 @@
 import hashlib
 import json
 import re
+import resource
 import shutil
 import ssl
 import threading
@@ -10,7 +11,7 @@ import time
 import unittest
 
 from credentials import Authority
-from harness import eventually, free_port, skip, slow
+from harness import eventually, free_port, skip, slow, timing
 from login_files import PROTOCOLS, Credential, Secured, writes_a_node, zk
 
 
@@ -56,6 +57,30 @@ class Revocations(Secured):
         self.assertEqual(stale.get(unused := stale.link(), "/livez"), 200)
         self.ctl("user revoke-logins billing")
         self.assertEqual([stale.get(unused), stale.get(stale.link())], [None, 401])
+
+    @timing
+    def test_FleetsConnections_CloseInManyTurns_AndNoneIsRefusedMeanwhile(self):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        self.start()
+        stale, statuses = Credential(self, "billing.pem"), [200]
+        links = [link for link in (stale.link() for _ in range(3000)) if stale.get(link) == 200]
+        self.assertEqual(len(links), 3000)
+
+        def long_turns():
+            metrics = self.member.served("GET", "/metrics").body.decode()
+            count, short = (int(re.search(rf"(?m)^coord_event_loop_turn_duration_seconds_{each} (\d+)", metrics)[1])
+                            for each in ("count", 'bucket{le="0.05"}'))
+            return count - short
+
+        def use_the_last():
+            while statuses[-1] == 200:
+                statuses.append(stale.get(links[-1]))
+        before, user = long_turns(), threading.Thread(target=use_the_last)
+        user.start()
+        self.ctl("user revoke-logins billing")
+        user.join()
+        eventually("the connections close", lambda: not self.logins()["logins"])
+        self.assertEqual((long_turns() - before, statuses[-1]), (0, None))
 
     def audit(self):
         return map(json.loads, (self.member.data / "audit.log").read_text().splitlines())

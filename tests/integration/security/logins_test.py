@@ -9,6 +9,7 @@ import ssl
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from credentials import Authority
 from harness import eventually, free_port, skip, slow, timing
@@ -59,12 +60,19 @@ class Revocations(Secured):
         self.assertEqual([stale.get(unused), stale.get(stale.link())], [None, 401])
 
     @timing
-    def test_FleetsConnections_CloseInManyTurns_AndNoneIsRefusedMeanwhile(self):
+    def test_FleetsConnections_CloseInManyTurns_AndNoWatchIsRefusedMeanwhile(self):
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         self.start()
-        stale, statuses = Credential(self, "billing.pem"), [200]
-        links = [link for link in (stale.link() for _ in range(3000)) if stale.get(link) == 200]
-        self.assertEqual(len(links), 3000)
+        stale, closed = Credential(self, "billing.pem"), threading.Event()
+        links = []
+
+        def connect(_):
+            links.append(link := stale.link())
+            return stale.get(link)
+        with ThreadPoolExecutor(8) as pool:
+            self.assertEqual(set(pool.map(connect, range(3000))), {200})
+        links[-1].request("GET", "/v1/kv/busy", headers={"Accept": "text/event-stream"})
+        self.assertEqual((watch := links[-1].getresponse()).status, 200)
 
         def long_turns():
             metrics = self.member.served("GET", "/metrics").body.decode()
@@ -72,15 +80,17 @@ class Revocations(Secured):
                             for each in ("count", 'bucket{le="0.05"}'))
             return count - short
 
-        def use_the_last():
-            while statuses[-1] == 200:
-                statuses.append(stale.get(links[-1]))
-        before, user = long_turns(), threading.Thread(target=use_the_last)
-        user.start()
+        def write():
+            while not closed.is_set():
+                self.member.served("PUT", "/v1/kv/busy", b"v")
+        before, writer = long_turns(), threading.Thread(target=write)
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(closed.set)
         self.ctl("user revoke-logins billing")
-        user.join()
         eventually("the connections close", lambda: not self.logins()["logins"])
-        self.assertEqual((long_turns() - before, statuses[-1]), (0, None))
+        self.assertEqual(long_turns(), before)
+        self.assertNotIn(b"unauthenticated", b"".join(iter(watch.fp.readline, b"")))
 
     def audit(self):
         return map(json.loads, (self.member.data / "audit.log").read_text().splitlines())

@@ -7,6 +7,7 @@ coord_python_test(Benchmarks.DrawAndJudgeSteadyCases steady_test.py FIRST_TIER)
 coord_python_test(Benchmarks.CountTheSameCostTwice cost_test.py)
 coord_python_test(Benchmarks.CheckEveryFeaturesAnswer features_test.py)
 coord_python_test(Clients.OutlastAKillAsASecuredFleet fleet_test.py TIMING)
+set_tests_properties(Clients.OutlastAKillAsASecuredFleet PROPERTIES TIMEOUT 600)
 
 # Tests run coord-bench and fleet-driver. The others are built on request, by `run` or by the target `benchmarks`.
 add_executable(coord-bench coord_bench.cc)

@@ -58,9 +58,10 @@ class Leaks(Secured):
         eventually("the thief holds the lock", lambda: "hostage" in self.ctl("lock --list"))
         holder.kill()
         leases = map(json.loads, self.ctl("-o json lease list").splitlines())
-        *good, own = sorted(leases, key=lambda lease: lease["ttl_ms"])
+        own = max(leases, key=lambda lease: lease["ttl_ms"])
+        [good] = json.loads(self.ctl("-o json lock --show held-by-go"))["holders"]
         link = thief.link()
-        link.request("POST", f"/v1/locks/hostage-of-a-holder?session={good[-1]['id']}", headers=thief.headers)
+        link.request("POST", f"/v1/locks/hostage-of-a-holder?session={good['session']}", headers=thief.headers)
         self.assertEqual(link.getresponse().status, 200)
         self.variables |= {"id": str(own["id"]), "name": "hostage-of-a-holder"}
 

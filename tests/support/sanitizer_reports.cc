@@ -22,8 +22,10 @@ const char* __asan_default_options() {
   return "handle_sigbus=0:verify_asan_link_order=0";
 }
 
+// After a fatal error coordd exits without destructors, so a thread that has finished stays
+// unjoined. No other std::thread can leak: its destructor would abort.
 const char* __tsan_default_options() {
-  return "handle_sigbus=0";
+  return "handle_sigbus=0:report_thread_leaks=0";
 }
 
 const char* __ubsan_default_options() {

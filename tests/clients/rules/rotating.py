@@ -156,29 +156,45 @@ def stale_file_costs_few_handshakes_and_the_loops_return(s):
         feed.expect_running()
 
 
-@row(CLIENTS, "timing")
-def slow_handshake_carries_the_next_renewal(s):
-    """A revocation closes the connections of a whole fleet, whose members then have no time for second handshakes."""
-    inner, hellos = s.proxy(tls=True), []
+def dial_again(s, script):
+    """Closes all connections of a holder. `script` then gets the dials so far, each as its proxy and connection."""
+    inner, dials = s.proxy(tls=True), []
     outer = [s.proxy(inner) for _ in range(3)]
     hold = s.client(login=s.login(outer), STAY="true", ttl=10).hold("lock", s.name)
     time.sleep(2)  # so that the next dial is no spare connection of its start
 
-    def complete_only_the_first(proxy, request):
-        proxy.delay = 0 if hellos else 1.5
-        hellos.append((proxy, request.connection))
-        return None if hellos[0] == hellos[-1] else SILENCE
+    def answer(proxy, request):
+        dials.append((proxy, request.connection))
+        return script(dials)
     for proxy in outer:
         proxy.down()
     for proxy in outer:
-        proxy.script = functools.partial(complete_only_the_first, proxy)
+        proxy.script = functools.partial(answer, proxy)
         proxy.up()
-    s.until("it dials", lambda: hellos)
+    s.until("it dials", lambda: dials)
     inner.requests.clear()
+    return hold, inner
+
+
+@row(CLIENTS, "timing")
+def slow_handshake_carries_the_next_renewal(s):
+    """A revocation closes the connections of a whole fleet, whose members then have no time for second handshakes."""
+    def complete_only_the_first(dials):
+        dials[-1][0].delay = 1.5 if len(dials) == 1 else 0
+        return None if dials[0] == dials[-1] else SILENCE
+    hold, inner = dial_again(s, complete_only_the_first)
     if s.kind in HTTP:
         s.until("it renews", lambda: inner.sent("/renew"), 2.3)
     else:
         time.sleep(10)
+    hold.expect_running()
+
+
+@row(CLIENTS, "timing")
+def hung_member_costs_no_hold_that_must_dial_again(s):
+    """The patience with a slow handshake leaves time for another member."""
+    hold, _ = dial_again(s, lambda dials: SILENCE if dials[-1][0] is dials[0][0] else None)
+    time.sleep(10)
     hold.expect_running()
 
 

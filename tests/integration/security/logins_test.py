@@ -60,10 +60,10 @@ class Revocations(Secured):
         self.assertEqual([stale.get(unused), stale.get(stale.link())], [None, 401])
 
     @timing
-    def test_FleetsConnections_CloseInManyTurns_AndNoWatchIsRefusedMeanwhile(self):
+    def test_FleetsConnections_CloseInManyTurns_AndAWatchGetsNeitherEventNorRefusal(self):
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         self.start()
-        stale, closed = Credential(self, "billing.pem"), threading.Event()
+        stale, revoked, closed = Credential(self, "billing.pem"), threading.Event(), threading.Event()
         links = []
 
         def connect(_):
@@ -82,15 +82,18 @@ class Revocations(Secured):
 
         def write():
             while not closed.is_set():
-                self.member.served("PUT", "/v1/kv/busy", b"v")
+                self.member.served("PUT", "/v1/kv/busy", b"afterwards" if revoked.is_set() else b"before")
         before, writer = long_turns(), threading.Thread(target=write)
         writer.start()
         self.addCleanup(writer.join)
         self.addCleanup(closed.set)
+        while b'"before"' not in (line := watch.fp.readline()):
+            self.assertTrue(line)
         self.ctl("user revoke-logins billing")
+        revoked.set()
         eventually("the connections close", lambda: not self.logins()["logins"])
         self.assertEqual(long_turns(), before)
-        self.assertNotIn(b"unauthenticated", b"".join(iter(watch.fp.readline, b"")))
+        self.assertNotRegex(b"".join(iter(watch.fp.readline, b"")), b"unauthenticated|afterwards")
 
     def audit(self):
         return map(json.loads, (self.member.data / "audit.log").read_text().splitlines())

@@ -92,9 +92,8 @@ bool take_broken(LiveLock& hold) {
 rpc::Task<Status> read_lock(Attempt attempt, std::shared_ptr<LiveLock> hold) {
   const Renewed before = hold->session->renewed;
   PollResult answer;
-  auto reading = poll_lock(attempt.connection, answer, hold->lock, hold->session->id,
-                           milliseconds(attempt.deadline_ms));
-  const Status status = co_await kj::mv(reading);
+  const Status status = co_await poll_lock(attempt.connection, answer, hold->lock,
+                                           hold->session->id, milliseconds(attempt.deadline_ms));
   if (!status.ok()) co_return status;
   if (proves_lost(answer, hold->token)) {
     lose_broken(*hold);
@@ -462,8 +461,7 @@ rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
                   .poll = send};
   while (!hold->gone.load()) {
     const Instant sent = environment_.clock();
-    auto polling = polls.next(poll, attempt_timeout, attempt_timeout);
-    const Status polled = co_await std::move(polling);
+    const Status polled = co_await polls.next(poll, attempt_timeout, attempt_timeout);
     if (hold->gone.load()) break;
     if (polled.ok() && proves_lost(answer, hold->token)) {
       lose_broken(*hold);

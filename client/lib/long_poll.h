@@ -38,18 +38,16 @@ struct LongPolls {
         proven != nullptr && length > wait && session.ttl <= kProvingTtlMax) {
       auto doubted = sessions.while_proven(*proven, session).promise().then([] { return false; });
       auto once = calls.attempt_once(*proven, environment.clock() + length + timeout, send);
-      auto polling = proven->calls.wrap(std::move(once).promise())
-                         .then([](const Status& status) { return status.ok(); },
-                               [](kj::Exception&&) { return false; })
-                         .exclusiveJoin(kj::mv(doubted));
-      const bool answered = co_await kj::mv(polling);
+      const bool answered = co_await proven->calls.wrap(std::move(once).promise())
+                                .then([](const Status& status) { return status.ok(); },
+                                      [](kj::Exception&&) { return false; })
+                                .exclusiveJoin(kj::mv(doubted));
       if (answered) co_return Status();
       if (session.ended.load()) co_return session.status(environment.clock());
     }
     length = wait;
-    auto polling = calls.retry(
+    co_return co_await calls.retry(
         {.deadline = environment.clock() + timeout, .attempt_timeout = attempt_timeout}, send);
-    co_return co_await std::move(polling);
   }
 };
 

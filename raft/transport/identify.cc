@@ -57,10 +57,8 @@ rpc::Task<kj::Own<rpc::Connection>> dial_stranger(kj::Network& network, kj::Time
 }
 
 rpc::Task<Result<Identification>> ask(kj::Network& network, kj::Timer& timer, std::string address) {
-  auto dialling = dial_stranger(network, timer, std::move(address));
-  auto connection = co_await std::move(dialling);
-  auto asking = identify(*connection);
-  co_return co_await std::move(asking);
+  auto connection = co_await dial_stranger(network, timer, std::move(address));
+  co_return co_await identify(*connection);
 }
 
 rpc::Task<Result<Survey>> ask_and_greet(kj::Network& network, kj::Timer& timer,
@@ -110,8 +108,7 @@ rpc::Task<Result<Survey>> survey(kj::Network& network, kj::Timer& timer,
   std::string reason;
   try {
     auto asking = ask_and_greet(network, timer, options, handlers, peer, origin);
-    auto asked = timer.timeoutAfter(to_kj(timeout), std::move(asking).promise());
-    co_return co_await kj::mv(asked);
+    co_return co_await timer.timeoutAfter(to_kj(timeout), std::move(asking).promise());
   } catch (const kj::Exception& exception) {
     reason = reason_of(exception);
   }
@@ -128,14 +125,12 @@ rpc::Task<Result<Place>> claim_place(kj::Network& network, kj::Timer& timer, std
                                      std::string address, Incarnation incarnation) {
   std::string reason;
   try {
-    auto dialling =
-        timer.timeoutAfter(to_kj(kSurveyTimeoutMin), dial_stranger(network, timer, peer).promise());
-    auto connection = co_await kj::mv(dialling);
+    auto connection = co_await timer.timeoutAfter(to_kj(kSurveyTimeoutMin),
+                                                  dial_stranger(network, timer, peer).promise());
     auto request = connection->bootstrap().castAs<schema::Peer>().claimRequest();
     request.setAddress(address.c_str());
     request.setIncarnation(incarnation.value());
-    auto asked = timer.timeoutAfter(to_kj(kClaimTimeout), request.send());
-    const auto answer = co_await kj::mv(asked);
+    const auto answer = co_await timer.timeoutAfter(to_kj(kClaimTimeout), request.send());
     if (answer.getMember() != 0) {
       co_return Place{ClusterId(answer.getCluster()), MemberId(answer.getMember())};
     }
@@ -164,8 +159,7 @@ rpc::Task<Result<Identification>> identify(kj::Network& network, kj::Timer& time
                                            std::string address, Duration timeout) {
   std::string reason;
   try {
-    auto asked = timer.timeoutAfter(to_kj(timeout), ask(network, timer, address).promise());
-    co_return co_await kj::mv(asked);
+    co_return co_await timer.timeoutAfter(to_kj(timeout), ask(network, timer, address).promise());
   } catch (const kj::Exception& exception) {
     reason = reason_of(exception);
   }

@@ -70,8 +70,7 @@ kj::Promise<void> PeerBootstrap::greet(GreetContext context) {
 }
 
 rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
-  auto admitting = admit(context.getParams().getGreeting());
-  const Status admitted = co_await std::move(admitting);
+  const Status admitted = co_await admit(context.getParams().getGreeting());
   auto results = context.getResults();
   if (admitted.ok()) {
     connection_.handshake_done();
@@ -90,9 +89,8 @@ rpc::Task<Status> PeerBootstrap::admit(schema::Greeting::Reader greeting) {
   if (Status checked = check(greeting); !checked.ok()) co_return checked;
   const MemberId from(greeting.getFrom());
   if (state_->handlers.verify_peer) {
-    auto verification =
-        state_->handlers.verify_peer({from, Incarnation(greeting.getIncarnation())});
-    Status verified = co_await kj::mv(verification);
+    Status verified =
+        co_await state_->handlers.verify_peer({from, Incarnation(greeting.getIncarnation())});
     if (!verified.ok()) co_return verified;
     if (!state_->open()) co_return stopping();
   }

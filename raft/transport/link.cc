@@ -75,16 +75,13 @@ Link::~Link() noexcept {}
 
 rpc::Task<void> Link::maintain_connection() {
   while (true) {
-    auto connecting = connect_once(address_);
-    const std::optional<DialFailure> failure = co_await std::move(connecting);
+    const std::optional<DialFailure> failure = co_await connect_once(address_);
     if (failure) failed(*failure);
     if (failure && !fallback_.empty()) {
-      auto falling_back = connect_once(fallback_);
-      const std::optional<DialFailure> second = co_await std::move(falling_back);
+      const std::optional<DialFailure> second = co_await connect_once(fallback_);
       if (second && second->found) fallback_.clear();  // another server has that address now
     }
-    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(skip_backoff_.wait());
-    co_await kj::mv(pause);
+    co_await timer_.afterDelay(jittered_delay()).exclusiveJoin(skip_backoff_.wait());
   }
 }
 
@@ -136,15 +133,14 @@ Link::Dialled Link::connect_once(std::string address) {
       // Another server may have that address by now, and would take a greeting for a claim on it.
       auto stream = co_await timer_.timeoutAfter(connect_timeout(options_), resolved->connect());
       auto asked = rpc::Connection::client(kj::mv(stream), timer_, connection_options(options_));
-      auto asking = timer_.timeoutAfter(connect_timeout(options_), identify(*asked).promise());
-      const Result<Identification> found = co_await kj::mv(asking);
+      const Result<Identification> found =
+          co_await timer_.timeoutAfter(connect_timeout(options_), identify(*asked).promise());
       if (!found.ok() || found->cluster != options_.cluster || found->member != peer_) {
         known_ = nullptr;
         co_return unresolved;
       }
     }
-    auto running = run_connections(std::move(address), *resolved);
-    failure = co_await std::move(running);
+    failure = co_await run_connections(std::move(address), *resolved);
   } catch (const kj::Exception& exception) {
     failure = unreachable_by(exception);
   }
@@ -156,12 +152,8 @@ Link::Dialled Link::connect_once(std::string address) {
 Link::Dialled Link::run_connections(std::string address, kj::NetworkAddress& resolved) {
   Session control;
   Session bulk;
-  auto opening = open(control, Channel::kControl, address, resolved);
-  std::optional<DialFailure> failure = co_await std::move(opening);
-  if (!failure) {
-    opening = open(bulk, Channel::kBulk, address, resolved);
-    failure = co_await std::move(opening);
-  }
+  std::optional<DialFailure> failure = co_await open(control, Channel::kControl, address, resolved);
+  if (!failure) failure = co_await open(bulk, Channel::kBulk, address, resolved);
   if (failure) co_return failure;
   if (address == address_) fallback_.clear();
   known_address_ = address;
@@ -199,14 +191,12 @@ Link::Dialled Link::open(Session& session, Channel channel, std::string address,
   // until_silent() detects a peer that does not read. The kernel's buffers hide a slow one's reads.
   options.messages.stall_timeout = std::chrono::hours(1);
   session.connection = rpc::Connection::client(kj::mv(stream), timer_, options);
-  auto greeting = timer_.timeoutAfter(to_kj(options_.silence_timeout),
-                                      handshake(session, channel, address).promise());
-  const Status greeted = co_await kj::mv(greeting);
+  const Status greeted = co_await timer_.timeoutAfter(
+      to_kj(options_.silence_timeout), handshake(session, channel, address).promise());
   if (greeted.ok()) co_return std::nullopt;
   DialFailure failure;
   failure.error = greeted.error();
-  auto asking = identify_responder(*session.connection, failure.error);
-  failure.found = co_await std::move(asking);
+  failure.found = co_await identify_responder(*session.connection, failure.error);
   co_return failure;
 }
 
@@ -223,8 +213,8 @@ rpc::Task<Status> Link::handshake(Session& session, Channel channel, std::string
     co_return error;
   }
   if (handlers_.verify_peer) {
-    auto verification = handlers_.verify_peer({peer_, Incarnation(response.getIncarnation())});
-    const Status verified = co_await kj::mv(verification);
+    const Status verified =
+        co_await handlers_.verify_peer({peer_, Incarnation(response.getIncarnation())});
     if (!verified.ok()) co_return verified.error();
   }
   session.peer = response.getSession();
@@ -272,8 +262,8 @@ rpc::Task<void> Link::until_moved(std::string dialled) {
   while (true) {
     co_await rpc::tick(timer_, to_kj(options_.redial_max));
     if (dialled == address_) continue;
-    auto asking = identify(network_, timer_, address_, options_.silence_timeout);
-    const Result<Identification> found = co_await std::move(asking);
+    const Result<Identification> found =
+        co_await identify(network_, timer_, address_, options_.silence_timeout);
     if (found.ok() && found->cluster == options_.cluster && found->member == peer_) co_return;
   }
 }

@@ -113,8 +113,7 @@ Task<void> MessageStream::await_turn(const MessageAssembler& message) {
   meter()->set_partial(0);
   next_ping_ = timer_.now() + kPingInterval;
   while (!account.admit(*message.size(), message.received())) {
-    auto waiting = account.when_admitted().exclusiveJoin(timer_.atTime(*next_ping_));
-    co_await kj::mv(waiting);
+    co_await account.when_admitted().exclusiveJoin(timer_.atTime(*next_ping_));
     throw_if_broken();
     ping_if_due();
   }

@@ -10,6 +10,9 @@
 // tasks of its own member functions). Never make a capturing lambda a coroutine, unless the lambda
 // object outlives it.
 //
+// In an expression that awaits, GCC 16 constructs the temporaries of an operand that &&, || or ?:
+// skips: `co_await f(p && g(p->copy()))` calls copy() on null. Compute such a value beforehand.
+//
 // The return type is not kj::Promise because KJ 0.9 has no coroutine support. Loop thread only.
 #pragma once
 

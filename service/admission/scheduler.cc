@@ -56,8 +56,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
   bool was_late = false;
   for (;;) {
     if (!std::exchange(at_once, false)) {
-      auto entering = enter(flow, lane, deadline, place);
-      const Status entered = co_await std::move(entering);
+      const Status entered = co_await enter(flow, lane, deadline, place);
       if (!entered.ok()) co_return entered;
     }
     Budget& budget = budgets_[index_of(lane)];
@@ -114,8 +113,7 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     place.in_flow = std::move(*guard);
     auto backlog = ask(flow.backlog);
     KJ_IF_MAYBE (taken, backlog) {
-      auto waiting = wait(queue, deadline, kj::mv(*taken));
-      const Status has_read = co_await kj::mv(waiting);
+      const Status has_read = co_await wait(queue, deadline, kj::mv(*taken));
       if (!has_read.ok()) co_return has_read;
     }
   }
@@ -128,8 +126,7 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     auto room = ask(flow.room);
     KJ_IF_MAYBE (freed, room) {
       place.in_lane.reset();
-      auto waiting = wait(ErrorCause::kClientMemory, deadline, kj::mv(*freed));
-      const Status has_room = co_await kj::mv(waiting);
+      const Status has_room = co_await wait(ErrorCause::kClientMemory, deadline, kj::mv(*freed));
       if (!has_room.ok()) co_return has_room;
     }
   }
@@ -180,17 +177,16 @@ rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {
     const bool by_backlog = blocked != nullptr;
     if (!by_backlog) blocked = ask(flow.room);
     if (blocked == nullptr) co_return Status::success();
-    auto waiting = wait(by_backlog ? ErrorCause::kLargeReads : ErrorCause::kClientMemory, deadline,
-                        kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
-    const Status freed = co_await kj::mv(waiting);
+    const Status freed =
+        co_await wait(by_backlog ? ErrorCause::kLargeReads : ErrorCause::kClientMemory, deadline,
+                      kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
     if (!freed.ok()) co_return freed;
   }
 }
 
 rpc::Task<Status> Scheduler::await_grant(WriteWindow::Permit& permit, Instant deadline) {
   if (permit.granted()) co_return Status::success();
-  auto waiting = wait(ErrorCause::kWrites, deadline, permit.when_granted()).ignoreResult();
-  co_await kj::mv(waiting);
+  co_await wait(ErrorCause::kWrites, deadline, permit.when_granted()).ignoreResult();
   if (permit.granted() && clock_.now() < deadline) co_return Status::success();
   permit.finish();
   co_return queued_too_long(ErrorCause::kWrites);
@@ -202,18 +198,16 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
   if (!guard) co_return guard.error();
   if (bulk_pause_ > Duration(0)) {
     // From the next turn on: timers count from the start of this one, which was long.
-    auto pausing = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS).then([this] {
+    co_await waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS).then([this] {
       return clock_.timer.afterDelay(to_kj(std::exchange(bulk_pause_, {})));
     }));
-    co_await kj::mv(pausing);
   }
   // Unlike now(), this clock also runs within the turn that applies the entry.
   const Instant proposed = clock_.boot_clock();
   const auto unlock_late = clock_.timer.afterDelay(to_kj(kBulkWaitMax))
                                .then([&guard] { (*guard).reset(); })
                                .eagerlyEvaluate(nullptr);
-  auto committing = committer_.commit(std::move(command), deadline);
-  auto applied = co_await kj::mv(committing);
+  auto applied = co_await committer_.commit(std::move(command), deadline);
   const Duration excess = clock_.boot_clock() - proposed - window_.typical_time() - kBulkTimeUsual;
   bulk_pause_ = std::min(2 * excess, kBulkPauseMax);
   co_return applied;
@@ -224,8 +218,7 @@ rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, 
                                                          std::string_view sender) {
   rpc::FifoMutex::Guard guard = mutex.try_lock();
   if (guard == nullptr && mutex.waiters_of(sender) < kQueuedCallsMax) {
-    auto locking = until(queue, deadline, mutex.lock(sender));
-    guard = co_await kj::mv(locking);
+    guard = co_await until(queue, deadline, mutex.lock(sender));
   }
   if (guard == nullptr) co_return queued_too_long(queue);
   co_return guard;

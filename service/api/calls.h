@@ -170,11 +170,9 @@ void refuse(const Context& api, Call& call, const Error& error) {
 // Waits for the read barrier, then runs a read in slices.
 inline rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
                                            std::function<Scheduler::Slice()> read) {
-  auto barrier = api.barrier.wait(deadline);
-  const Status status = co_await std::move(barrier);
+  const Status status = co_await api.barrier.wait(deadline);
   if (!status.ok()) co_return status;
-  auto scheduled = api.scheduler.read(flow, lane, deadline, [&](Lane) { return read(); });
-  co_return co_await std::move(scheduled);
+  co_return co_await api.scheduler.read(flow, lane, deadline, [&](Lane) { return read(); });
 }
 
 // As read_linearizably(), if the caller's login is valid and `may()` succeeds after the barrier.
@@ -189,8 +187,7 @@ rpc::Task<void> read_if_allowed(Context& api, Flow& flow, Call call, const Calle
     if (allowed.ok()) allowed = may();
     return allowed.ok() ? read() : Scheduler::Slice{.records = 1};
   };
-  auto reading = read_linearizably(api, flow, deadline, lane, std::ref(slice));
-  Status status = co_await std::move(reading);
+  Status status = co_await read_linearizably(api, flow, deadline, lane, std::ref(slice));
   if (status.ok()) status = api.gate.record(caller, method, allowed);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -323,8 +323,7 @@ void Context::after_apply() {
 
 rpc::Task<Result<Index>> Context::read_index(Duration timeout) {
   Index index;
-  auto waiting = barrier.wait(deps.clock.now() + timeout, &index);
-  const Status status = co_await std::move(waiting);
+  const Status status = co_await barrier.wait(deps.clock.now() + timeout, &index);
   if (!status.ok()) co_return status.error();
   co_return index;
 }

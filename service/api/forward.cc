@@ -65,9 +65,8 @@ rpc::Task<std::shared_ptr<void>> turn_to_ask(Context& api, MemberId member, Inst
   auto& questions = api.activity->questions.try_emplace(member, kQuestionsMax).first->second;
   auto turn = std::make_shared<rpc::ByteSemaphore::Permit>(questions, 1, granted);
   if (turn->granted()) co_return turn;
-  auto waiting = api.deps.clock.timer.timeoutAfter(to_kj((deadline - api.deps.clock.now()) / 2),
-                                                   granted.wait());
-  co_await kj::mv(waiting);
+  co_await api.deps.clock.timer.timeoutAfter(to_kj((deadline - api.deps.clock.now()) / 2),
+                                             granted.wait());
   co_return turn;
 }
 

@@ -37,8 +37,7 @@ template <class Call, class Params, class Results>
 rpc::Task<Status> forward_call(Context& api, Call call, Instant deadline,
                                capnp::Request<Params, Results> request) {
   try {
-    auto sent = until<capnp::Response<Results>>(api, deadline, request.send());
-    const auto response = co_await kj::mv(sent);
+    const auto response = co_await until<capnp::Response<Results>>(api, deadline, request.send());
     if (response.hasFailure()) co_return decode(response.getFailure());
     call.setResults(response);
     co_return Status::success();

@@ -26,9 +26,8 @@ rpc::Task<Status> forward_publish(Context& api, schema::MemberInfo::Reader membe
   try {
     auto request = leader.publishMemberRequest();
     request.setMember(member);
-    auto sent = until<capnp::Response<schema::Forward::PublishMemberResults>>(api, deadline,
-                                                                              request.send());
-    const auto response = co_await kj::mv(sent);
+    const auto response = co_await until<capnp::Response<schema::Forward::PublishMemberResults>>(
+        api, deadline, request.send());
     if (response.hasFailure()) co_return decode(response.getFailure());
     co_return Status::success();
   } catch (const kj::Exception& exception) {
@@ -57,9 +56,8 @@ rpc::Task<Status> publish_record(Context& api, MemberRecord record, Instant dead
   auto remote = [&](schema::Forward::Client leader) {
     return forward_publish(api, member.asReader(), kj::mv(leader), deadline);
   };
-  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, std::ref(local),
-                                          std::ref(remote));
-  co_return co_await std::move(done);
+  co_return co_await api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, std::ref(local),
+                                                 std::ref(remote));
 }
 
 rpc::Task<void> serve_publish(Context& api, PublishCall call) {
@@ -67,8 +65,7 @@ rpc::Task<void> serve_publish(Context& api, PublishCall call) {
   Status status = check(api, member);
   if (status.ok() && !api.leader.serves()) status = api.not_leader();
   if (status.ok()) {
-    auto published = publish_locally(api, member, api.deadline(0));
-    status = co_await std::move(published);
+    status = co_await publish_locally(api, member, api.deadline(0));
   }
   if (!status.ok()) api.fail(status.error(), call.getResults().initFailure());
 }
@@ -94,9 +91,9 @@ void take_announcement(Context& api, schema::ClusterEvent::Reader announced) {
 
 rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
   const auto params = call.getParams();
-  auto committing = commit_auth(api, params.getCommand(), params.getOrigin(),
-                                api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
-  const auto committed = co_await std::move(committing);
+  const auto committed =
+      co_await commit_auth(api, params.getCommand(), params.getOrigin(),
+                           api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
   auto out = call.getResults();
   if (!committed.status.ok()) encode(committed.status.error(), out.initFailure());
   out.setIndex(committed.index.value());
@@ -181,8 +178,7 @@ schema::Forward::Client Context::peer_capability() {
 rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
                                   Instant deadline) {
   Bytes command = encode_member(member, api.deps.applier.stamp());
-  auto committed = api.deps.applier.commit(std::move(command), deadline);
-  const auto applied = co_await kj::mv(committed);
+  const auto applied = co_await api.deps.applier.commit(std::move(command), deadline);
   if (!applied) co_return applied.error();
   if (applied->failure) co_return *applied->failure;
   co_return Status::success();

@@ -198,12 +198,10 @@ rpc::Task<Status> Relay<Params, Results>::await_answer(
     [[maybe_unused]] std::shared_ptr<Batch> batch, kj::Promise<Answer> answered,
     CallRef<Params, Results> call, Instant deadline) {
   try {
-    auto waiting = until<Answer>(api_, deadline, kj::mv(answered));
-    const Answer answer = co_await kj::mv(waiting);
+    const Answer answer = co_await until<Answer>(api_, deadline, kj::mv(answered));
     if (answer.isResults()) co_return deliver<Results>(answer.getResults().getAs<Results>(), call);
-    auto fetching = until<capnp::Response<LargeAnswer::FetchResults>>(
+    const auto fetched = co_await until<capnp::Response<LargeAnswer::FetchResults>>(
         api_, deadline, answer.getLarge().fetchRequest().send());
-    const auto fetched = co_await kj::mv(fetching);
     co_return deliver<Results>(fetched.getResults().template getAs<Results>(), call);
   } catch (const kj::Exception& exception) {
     co_return rpc_failure(exception);

@@ -127,8 +127,7 @@ class LoginService final : public Service<schema::Coord> {
 
  private:
   rpc::Task<void> serve(LoginContext call) {
-    auto logging_in = log_in(*connection_, call);
-    const Status status = co_await std::move(logging_in);
+    const Status status = co_await log_in(*connection_, call);
     // An anonymous connection stays subject to the port's timeout and eviction, and takes no slot,
     // so that such connections cannot lock out the users.
     const bool stranger = connection_->is_stranger(connection_->caller->user);

@@ -330,8 +330,7 @@ void Gate::keep_rules_current() {
 rpc::Task<void> Gate::run_barriers() {
   while (!catching_up_.empty()) {
     auto waiters = std::exchange(catching_up_, {});
-    auto barrier = deps_.barrier.wait(deps_.clock.now() + kCatchUpTimeout);
-    const Status status = co_await std::move(barrier);
+    const Status status = co_await deps_.barrier.wait(deps_.clock.now() + kCatchUpTimeout);
     // Queued callers fail too, so that none waits for two timeouts.
     if (!status.ok()) {
       for (auto& waiter : std::exchange(catching_up_, {})) waiters.push_back(kj::mv(waiter));

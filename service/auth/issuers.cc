@@ -125,8 +125,7 @@ rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
   auto job = [secret, verdict, issuers = all_, now_ms = deps_.clock.wall_ms()] {
     *verdict = verify_jwt(secret->view(), *issuers, now_ms);
   };
-  auto running = jobs_.run(std::move(job), secret->view().size());
-  co_await kj::mv(running);
+  co_await jobs_.run(std::move(job), secret->view().size());
   co_return std::move(*verdict);
 }
 
@@ -159,8 +158,7 @@ rpc::Task<void> Issuers::follow_files() {
   for (std::vector<std::string> logged;; logged = files_->warnings) {
     co_await deps_.clock.timer.afterDelay(1 * kj::SECONDS);
     const auto next = std::make_shared<Files>(*files_);
-    auto reading = jobs_.run([next] { next->read(); }, 0);
-    co_await kj::mv(reading);
+    co_await jobs_.run([next] { next->read(); }, 0);
     if (next->signers != files_->signers) {
       deps_.inform(fmt::format("read jwt-issuers again; signing keys: {}", next->signers.size()));
     }

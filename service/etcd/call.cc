@@ -23,8 +23,7 @@ rpc::Task<Status> log_in(const Method& method, Call& call, std::string token) {
   if (call.login) co_return Status::success();
   // A holder with a password authenticates first.
   const bool holds = method.kind == Method::Kind::kHolder || method.kind == Method::Kind::kOpen;
-  auto logging_in = call.logins.log_in(token, holds ? LoginFor::kHolder : LoginFor::kAnyCall);
-  auto login = co_await kj::mv(logging_in);
+  auto login = co_await call.logins.log_in(token, holds ? LoginFor::kHolder : LoginFor::kAnyCall);
   if (!login) co_return login.error();
   call.login = std::move(*login);
   co_return Status::success();
@@ -60,8 +59,7 @@ rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
   }
   Status status = co_await log_in(method, call, call.token);
   if (!status.ok() && continues_anonymously(method, call, status.error())) {
-    auto logging_in = log_in(method, call, std::string(Logins::kNoCredentials));
-    status = co_await std::move(logging_in);
+    status = co_await log_in(method, call, std::string(Logins::kNoCredentials));
   }
   if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
   co_return CallStatus();

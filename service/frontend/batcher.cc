@@ -91,8 +91,7 @@ class Batcher::Batch final {
 
   rpc::Task<void> run() {
     try {
-      auto calling = begin_call();
-      co_await kj::mv(calling);
+      co_await begin_call();
       answer();
     } catch (const kj::Exception& exception) {
       fail(call_broken(exception.getDescription().cStr()));

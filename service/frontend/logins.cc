@@ -189,8 +189,7 @@ rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, LoginFo
                                             std::string client_name) {
   Result<LoginPtr> login = service::shutting_down();
   try {
-    auto sending = send_login(credentials.view().substr(1), purpose, client_name).promise();
-    login = co_await kj::mv(sending);
+    login = co_await send_login(credentials.view().substr(1), purpose, client_name).promise();
   } catch (const kj::Exception&) {
     // The services cancel their calls only when the member stops.
   }

@@ -40,14 +40,13 @@ rpc::Task<void> DigestChecker::poll(MemberId other) {
       // A peer that is down is ignored.
       auto request = capability->castAs<schema::Forward>().digestsRequest();
       request.setFormat(kDigestFormat);
-      auto compared = timer_.timeoutAfter(interval(), request.send())
-                          .then(
-                              [this, other](Digests&& answer) {
-                                if (answer.getFormat() != kDigestFormat) return;
-                                compare(other, answer.getDigests());
-                              },
-                              [](kj::Exception&&) {});
-      co_await kj::mv(compared);
+      co_await timer_.timeoutAfter(interval(), request.send())
+          .then(
+              [this, other](Digests&& answer) {
+                if (answer.getFormat() != kDigestFormat) return;
+                compare(other, answer.getDigests());
+              },
+              [](kj::Exception&&) {});
     }
   }
 }

@@ -31,10 +31,8 @@ class Forwarder final {
       Instant deadline, Forwarding forwarding, std::function<rpc::Task<Status>()> local,
       std::function<rpc::Task<Status>(schema::Forward::Client)> remote) {
     const Job job{deadline, forwarding, std::move(local), std::move(remote)};
-    auto first = attempt(job);
-    const Status status = co_await std::move(first);
-    auto retrying = retry(job, status);
-    co_return co_await std::move(retrying);
+    const Status status = co_await attempt(job);
+    co_return co_await retry(job, status);
   }
 
   // The two halves of run_on_leader(). A caller that awaits them itself saves a coroutine for each
@@ -56,10 +54,8 @@ class Forwarder final {
     Backoff backoff(kBackoffMin, kBackoffMax);
     while (may_retry(status) && job.forwarding == Forwarding::kAllowed &&
            clock_.now() < job.deadline) {
-      auto pausing = pause(backoff, job.deadline);
-      co_await kj::mv(pausing);
-      auto next = attempt(job);
-      status = co_await std::move(next);
+      co_await pause(backoff, job.deadline);
+      status = co_await attempt(job);
     }
     if (!status.ok() && status.error().code == ErrorCode::kConnectionLost) leader_.note_lost_call();
     co_return status;
@@ -77,15 +73,13 @@ class Forwarder final {
 
   rpc::Task<Status> attempt_when_reachable(const Job& job) {
     if (job.forwarding == Forwarding::kRefused) co_return not_leader_();
-    auto waiting = leader_.reachable(job.deadline);
-    const Status found = co_await kj::mv(waiting);
+    const Status found = co_await leader_.reachable(job.deadline);
     if (!found.ok()) co_return found;
     // The leader disconnected in the turn in which it was found.
     if (!leader_.serves() && !leader_.service()) {
       co_return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
     }
-    auto running = attempt(job);
-    co_return co_await std::move(running);
+    co_return co_await attempt(job);
   }
 
   // Ends early, and resets the backoff, when leadership changes.

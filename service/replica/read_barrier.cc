@@ -91,15 +91,13 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
     }
     if (node_.leader().is_zero()) {
       // The node would also wait for a leader, but without a timeout.
-      auto waiting = leader_.known(deadline);
-      const Status known = co_await kj::mv(waiting);
+      const Status known = co_await leader_.known(deadline);
       if (!known.ok()) co_return known;
     }
     // Raft §6.4: a round that began before this read arrived proves nothing about it.
     if (batch_ != node_.read_batch()) begin_batch();
     const Instant started = batch_started_;
-    auto confirming = kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
-    Result<Index> answer = co_await kj::mv(confirming);
+    Result<Index> answer = co_await kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
     const bool is_closed = !leader_.is_open() && leader_.is_local();
     const bool is_too_early = answer.ok() && (is_closed || (!fresh_as_of_ && !is_readable_()));
     if (is_too_early) answer = timed_out(node_);

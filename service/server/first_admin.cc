@@ -51,8 +51,7 @@ rpc::Task<void> warn_if_clients_are_shut_out(Context& api) {
   for (bool is_current = false; !is_current;) {
     co_await api.deps.clock.timer.afterDelay(200 * kj::MILLISECONDS);
     if (api.deps.node.leader().is_zero() || !api.gate.check_open().ok()) continue;
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     is_current = current.ok();
   }
   if (!api.gate.enabled()) spdlog::warn("clients are shut out: {}", kShutOutText);

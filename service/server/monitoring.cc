@@ -497,9 +497,8 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) {
 // A full disk is not checked: such a member still serves reads, and the deletes that free space.
 rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   // Without a leader, answer at once instead of waiting for an election.
-  auto barrier =
-      deps_.api.read_index(deps_.node.leader().is_zero() ? Duration(0) : kReadinessTimeout);
-  const Result<Index> read = co_await std::move(barrier);
+  const Result<Index> read = co_await deps_.api.read_index(
+      deps_.node.leader().is_zero() ? Duration(0) : kReadinessTimeout);
 
   std::vector<http::Check> checks;
   const auto add = [&checks](const char* name, const std::optional<std::string>& problem) {

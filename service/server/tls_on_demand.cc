@@ -28,8 +28,7 @@ rpc::Task<bool> demands_tls(kj::NetworkAddress& plain, kj::Timer& timer) {
   auto connection = rpc::Connection::client(kj::mv(stream), timer, options);
   std::string refusal;
   try {
-    auto asking = raft::identify(*connection).promise().ignoreResult();
-    co_await kj::mv(asking);
+    co_await raft::identify(*connection).promise().ignoreResult();
   } catch (const kj::Exception& exception) {
     refusal = exception.getDescription().cStr();
   }

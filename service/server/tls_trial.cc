@@ -27,8 +27,7 @@ rpc::Task<void> TlsTrial::run(std::map<std::string, std::string> peers) {
   std::string failure;
   for (auto peer = peers.begin(); peer != peers.end() && failure.empty(); ++peer) {
     try {
-      auto connecting = timer_.timeoutAfter(kTrialTimeout, connect(peer->second).promise());
-      co_await kj::mv(connecting);
+      co_await timer_.timeoutAfter(kTrialTimeout, connect(peer->second).promise());
     } catch (const kj::Exception& exception) {
       if (const auto reason = rpc::tls_failure(exception)) {
         failure = fmt::format("new connections to {} fail: {}", peer->first, *reason);
@@ -46,8 +45,7 @@ rpc::Task<void> TlsTrial::connect(std::string address) {
   auto resolved = co_await network_.parseAddress(address.c_str());
   auto stream = co_await resolved->connect();
   auto connection = rpc::Connection::client(kj::mv(stream), timer_);
-  auto asking = raft::identify(*connection);
-  static_cast<void>(co_await std::move(asking));
+  static_cast<void>(co_await raft::identify(*connection));
 }
 
 }  // namespace coord::service

@@ -61,8 +61,7 @@ rpc::Task<Result<bool>> MemberWords::admit(const ClientPeer& peer, std::string_v
   Gate& gate = member_.api.gate;
   std::optional<Status> admitted = gate.admit(*caller, rule);
   if (!admitted) {
-    auto admitting = gate.admit_after_barrier(caller, rule, member_.api.deadline(0));
-    const Status status = co_await std::move(admitting);
+    const Status status = co_await gate.admit_after_barrier(caller, rule, member_.api.deadline(0));
     admitted = status;
   }
   if (!admitted->ok()) co_return admitted->error();

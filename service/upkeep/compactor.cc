@@ -188,8 +188,8 @@ rpc::Task<void> Compactor::propose(Revision compact_to) {
   const std::uint64_t number = ++newest_;
   in_flight_.insert(number);
   Bytes command = encode_compact(compact_to, committer_.stamp());
-  auto committing = committer_.commit(std::move(command), clock_.now() + options_.commit_timeout);
-  const auto result = co_await kj::mv(committing);
+  const auto result =
+      co_await committer_.commit(std::move(command), clock_.now() + options_.commit_timeout);
   if (round != round_) co_return;
   in_flight_.erase(number);
   const bool refused = !result.ok() && result.error().outcome == Outcome::kNotApplied;

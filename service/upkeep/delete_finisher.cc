@@ -52,16 +52,14 @@ rpc::Task<Status> DeleteFinisher::wait(Size size, Instant deadline) {
 
 rpc::Task<Result<CommandResults>> DeleteFinisher::commit(Bytes command, Instant deadline) {
   do {
-    auto waiting = wait(Size::kLarge, deadline);
-    const Status room = co_await std::move(waiting);
+    const Status room = co_await wait(Size::kLarge, deadline);
     if (!room.ok()) co_return room.error();
   } while (committing_);
   // With plenty of room, the scheduler's queue alone keeps the order.
   const bool exclusive = committer_.stamp().delete_bytes_max != 0;
   committing_ = exclusive;
   KJ_DEFER(committing_ = committing_ && !exclusive);
-  auto committing = scheduler_.commit_bulk(std::move(command), deadline);
-  co_return co_await kj::mv(committing);
+  co_return co_await scheduler_.commit_bulk(std::move(command), deadline);
 }
 
 rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished removal,
@@ -75,8 +73,7 @@ rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished remova
   while (store_is_nearly_full_() && clock_.now() < latest) {
     co_await clock_.timer.afterDelay(5 * kj::MILLISECONDS);
   }
-  auto committing = commit(encode_continue_delete(removal, committer_.stamp()), deadline);
-  co_return co_await kj::mv(committing);
+  co_return co_await commit(encode_continue_delete(removal, committer_.stamp()), deadline);
 }
 
 rpc::Task<void> DeleteFinisher::run() {
@@ -90,8 +87,7 @@ rpc::Task<void> DeleteFinisher::run() {
       if (driven_.contains(number)) continue;
       const auto before = seen.find(number);
       if (before != seen.end() && before->second == removing.last_batch) {
-        auto finishing = finish(removing.removal);
-        co_await std::move(finishing);
+        co_await finish(removing.removal);
       } else {
         now.emplace(number, removing.last_batch);
       }
@@ -103,8 +99,7 @@ rpc::Task<void> DeleteFinisher::run() {
 rpc::Task<void> DeleteFinisher::finish(Unfinished removal) {
   constexpr seconds kCommitTime{5};
   while (true) {
-    auto committing = commit_batch(removal, clock_.now() + kCommitTime);
-    const auto result = co_await kj::mv(committing);
+    const auto result = co_await commit_batch(removal, clock_.now() + kCommitTime);
     if (!result.ok() || result->writes.empty()) co_return;  // run() retries it
     if (!std::holds_alternative<Unfinished>(result->writes.front().value)) co_return;
   }

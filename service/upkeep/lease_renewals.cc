@@ -115,8 +115,7 @@ rpc::Task<void> LeaseRenewals::commit(Batch batch) {
   if (!result.ok() && result.error().code == ErrorCode::kDeadlineExceeded && log_.is_current()) {
     Duration longer(0);
     for (const LeaseId lease : leases) longer = std::max(longer, deadlines_.extra_wait(lease));
-    auto waiting = std::move(answering).promise().exclusiveJoin(timer_.afterDelay(to_kj(longer)));
-    co_await kj::mv(waiting);
+    co_await std::move(answering).promise().exclusiveJoin(timer_.afterDelay(to_kj(longer)));
   }
   if (result.ok() && result->failure) result = *std::move(result->failure);
   answer(batch, result);

@@ -115,8 +115,9 @@ class WatchHub::Service final : public schema::Watch::Server, public SharedWatch
     context.releaseParams();
     const Result<Revision> now = co_await current_revision();
     if (now.ok() && must_wait(*spec)) {
-      kj::Promise<void> reached = hub_.lock()->wait_for(spec->from.prev());
-      co_await kj::mv(reached);
+      // In a statement of its own, so that the wait does not keep the hub alive.
+      auto reached = hub_.lock()->wait_for(spec->from.prev());
+      co_await std::move(reached);
     }
     const Result<Opened> opened = add(std::move(spec), now, outlet, number);
     if (!opened.ok()) co_return fail(context, opened.error());

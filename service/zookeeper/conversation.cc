@@ -68,8 +68,7 @@ rpc::Task<void> Conversation::run(Handshake asked) {
     return Status(left_handshake());
   });
   const auto has_left = [this] { return connection_.has_client_closed(); };
-  auto opening = abandoned.exclusiveJoin(session_.open(asked, has_left).promise());
-  const Status opened = co_await kj::mv(opening);
+  const Status opened = co_await abandoned.exclusiveJoin(session_.open(asked, has_left).promise());
   if (!opened.ok() && opened.error().code != ErrorCode::kSessionExpired) {
     co_return shared_.warn_of_closing(info_.address, opened.error().message);
   }
@@ -250,8 +249,7 @@ Conversation::Served Conversation::await_password() {
     batch_began_ = shared_.now();
     if (held == queue_.size()) {
       if (!receiving_ || !wants_input() || shared_.now() >= deadline) break;
-      auto waiting = changed_.wait().exclusiveJoin(shared_.timer().atTime(to_kj(deadline)));
-      co_await kj::mv(waiting);
+      co_await changed_.wait().exclusiveJoin(shared_.timer().atTime(to_kj(deadline)));
     } else if (queue_[held].request.kind != Request::Kind::kAuth) {
       ++held;
       if (session_.may_use_default()) {
@@ -502,8 +500,7 @@ Conversation::Served Conversation::serve_auth() {
 
 // The reply overtakes the requests that wait for the login, because the client must answer it.
 Conversation::Served Conversation::serve_sasl(std::size_t index) {
-  auto answering = feed_->answer_sasl(parse_sasl(queued(index)));
-  const Result<TreeFeed::SaslReply> answer = co_await kj::mv(answering);
+  const Result<TreeFeed::SaslReply> answer = co_await feed_->answer_sasl(parse_sasl(queued(index)));
   Status status = answer ? Status::success() : Status(answer.error());
   // The exchange completes even if this fails, because only then does kazoo reconnect.
   if (answer && !answer->id.empty()) status = co_await session_.finish_sasl(*answer);
@@ -555,8 +552,7 @@ Conversation::Served Conversation::answer_first(Code code) {
 // Waits until replies of revisions up to `newest` may be encoded, which must follow at once.
 Conversation::Served Conversation::prepare_replies(Revision newest) {
   if (feed_->revision() < newest) {
-    auto reaching = feed_->reached(newest, Instant::max());
-    const Status reached = co_await kj::mv(reaching);
+    const Status reached = co_await feed_->reached(newest, Instant::max());
     if (!reached.ok()) co_return false;
   }
   while (feed_->status().ok() && (feed_->revision() < newest || !session_.may_send())) {

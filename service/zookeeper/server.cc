@@ -81,8 +81,7 @@ class Server::Impl {
     const std::string start(connection.input().substr(0, start_bytes(connection.input())));
     connection.consume(start.size());
     if (starts_word(start) && shared.dependencies.answer_word) {
-      auto answering = shared.dependencies.answer_word(start, std::move(peer));
-      const std::string answer = co_await kj::mv(answering);
+      const std::string answer = co_await shared.dependencies.answer_word(start, std::move(peer));
       co_return co_await connection.write({}, answer);
     }
     const auto handshake = parse_handshake(std::string_view(start).substr(kStartBytes));
@@ -99,8 +98,7 @@ class Server::Impl {
     const auto place = conversations.insert(conversations.end(), conversation.get());
     KJ_DEFER(conversations.erase(place));
     const auto leaving = when_leaving(peer.link, [&] { conversation->stop_receiving(); });
-    auto running = conversation->run(*handshake);
-    co_await std::move(running);
+    co_await conversation->run(*handshake);
   }
 
   frontend::ConnectionSet<frontend::Connection> connections_;

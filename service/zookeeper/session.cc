@@ -159,8 +159,7 @@ rpc::Task<void> Session::write(Called<DirectWrite>& called) {
     if (may_be_applied(called.status)) doubted_end_ = std::max(doubted_end_, end);
     return send(called, deadline_ms);
   };
-  auto calling = call(Needs::kLeader, attempt, called);
-  co_await std::move(calling);
+  co_await call(Needs::kLeader, attempt, called);
 }
 
 rpc::Task<void> Session::read(Called<DirectTreeRead>& called) {
@@ -172,8 +171,7 @@ rpc::Task<Result<Revision>> Session::sync() {
   Called<DirectRead> called(kSmallCallBytes);
   called.params().initConsistency().setLinearizable();
   auto attempt = [&](std::uint32_t deadline_ms) { return send(called, deadline_ms); };
-  auto calling = call(Needs::kLeader, attempt, called);
-  co_await std::move(calling);
+  co_await call(Needs::kLeader, attempt, called);
   if (!called.status.ok()) co_return called.status.error();
   co_return Revision(called.results().getHeader().getRevision());
 }
@@ -204,8 +202,7 @@ rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> ha
   const auto resumed =
       feed_->check_session(LeaseId(asked.session), hash_of(EVP_sha256(), asked.password));
   if (resumed && resumed->has_nodes) purpose_ = frontend::LoginFor::kHolder;
-  auto logging_in = logins_.log_in({}, purpose_);
-  const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
+  const Result<frontend::LoginPtr> login = co_await logins_.log_in({}, purpose_);
   if (!login && login.error().code != ErrorCode::kUnauthenticated) co_return login.error();
   if (login) login_ = *login;
 
@@ -232,8 +229,7 @@ rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> ha
   // The password follows the handshake's answer, which already tells the client that it is the
   // holder of its locks.
   renewed_at_ = boot_time();
-  auto renewing = feed_->renew_by_secret(LeaseId(granted_.session), shared_.now() + patience());
-  co_return co_await kj::mv(renewing);
+  co_return co_await feed_->renew_by_secret(LeaseId(granted_.session), shared_.now() + patience());
 }
 
 rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
@@ -241,8 +237,7 @@ rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
     return static_cast<std::int64_t>(feed_->zxid_base() + feed_->revision().value());
   };
   if (last_zxid > zxid()) {
-    auto catching_up = feed_->catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await feed_->catch_up();
     if (!current.ok()) co_return current;
   }
   if (last_zxid <= zxid()) co_return Status::success();
@@ -252,8 +247,7 @@ rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
 }
 
 rpc::Task<Result<TreeFeed::SessionCheck>> Session::check_password() {
-  auto catching_up = feed_->catch_up();
-  const Status current = co_await kj::mv(catching_up);
+  const Status current = co_await feed_->catch_up();
   if (!current.ok()) co_return current.error();
   const LeaseId id(granted_.session);
   const auto found = feed_->check_session(id, hash_of(EVP_sha256(), granted_.password));
@@ -293,8 +287,7 @@ rpc::Task<Status> Session::establish() {
     return send(called, deadline_ms);
   };
   feed_->follow_session({}, {});
-  auto calling = call(Needs::kLeader, attempt, called);
-  co_await std::move(calling);
+  co_await call(Needs::kLeader, attempt, called);
   if (Status status = only_result(called); !status.ok()) co_return status;
 
   renewed_at_ = began;
@@ -305,8 +298,7 @@ rpc::Task<Status> Session::establish() {
   established_ = true;
   renewal_wanted_.notify();
   // Reads must show every write of the session's earlier connections that was applied.
-  auto reaching = feed_->reached(Revision(result.getRevision()), shared_.now() + patience());
-  co_return co_await kj::mv(reaching);
+  co_return co_await feed_->reached(Revision(result.getRevision()), shared_.now() + patience());
 }
 
 // --- Ids and logins ------------------------------------------------------------------------------
@@ -329,8 +321,7 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
   const bool is_logged_in = login_ != nullptr && login_->has_user() && !was_default;
   if (is_logged_in || user.size() == text.size()) co_return Status::success();
 
-  auto logging_in = logins_.log_in(text, purpose_);
-  const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
+  const Result<frontend::LoginPtr> login = co_await logins_.log_in(text, purpose_);
   if (!login) {
     // The digest may be meant only for ACLs. But the client does not repeat one that could not be
     // checked, except on another connection.
@@ -338,19 +329,16 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
         (established_ && !was_default) || login.error().code == ErrorCode::kUnauthenticated;
     co_return may_go_on ? Status::success() : Status(login.error());
   }
-  auto adopting = adopt(*login, was_default);
-  co_return co_await std::move(adopting);
+  co_return co_await adopt(*login, was_default);
 }
 
 rpc::Task<Status> Session::finish_sasl(const TreeFeed::SaslReply& last) {
   identities_.push_back({kUserScheme, last.id});
   if (!last.has_user) co_return Status::success();
   const bool was_default = feed_->has_default_user();
-  auto logging_in = logins_.log_in({}, purpose_);
-  const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
+  const Result<frontend::LoginPtr> login = co_await logins_.log_in({}, purpose_);
   if (!login) co_return login.error();
-  auto adopting = adopt(*login, was_default);
-  co_return co_await std::move(adopting);
+  co_return co_await adopt(*login, was_default);
 }
 
 // Continues the session with a new login.
@@ -409,15 +397,13 @@ rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
       }
       co_return shared_.warn_of_closing(host_, why);
     }
-    auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.atTime(login_deadline));
-    co_await kj::mv(waiting);
+    co_await renewal_wanted_.wait().exclusiveJoin(timer.atTime(login_deadline));
   }
   while (true) {
     while (!touched_ || closing_) co_await renewal_wanted_.wait();
     const Duration early = until_renewal();
     if (!urgent_ && early > Duration::zero()) {
-      auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(early)));
-      co_await kj::mv(waiting);
+      co_await renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(early)));
     }
     // Some clients ping only after T/3 without a reply. Others do not while they await one, and
     // need the rest of the lease to reconnect.
@@ -426,8 +412,7 @@ rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
       if (left <= Duration::zero()) {
         co_return shared_.warn_of_closing(host_, "it sent nothing for its session's timeout");
       }
-      auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(left)));
-      co_await kj::mv(waiting);
+      co_await renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(left)));
     }
     const std::uint64_t end_before = sequence_end_;
     const Status status = co_await renew();

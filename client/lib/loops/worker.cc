@@ -177,8 +177,7 @@ class SessionWorker final {
   rpc::Task<void> follow() {
     GroupWrite::Join terms{op_.options.shards, op_.value, op_.options.delay, op_.options.worker_id,
                            op_.options.return_within};
-    auto joining = write(std::move(terms));
-    const Status joined = co_await kj::mv(joining);
+    const Status joined = co_await write(std::move(terms));
     if (!joined.ok()) co_return fail(joined);
     on_accepted();
     const milliseconds wait = std::clamp(session_->ttl / 4, kAssignmentPollMin, kAssignmentPollMax);
@@ -192,8 +191,10 @@ class SessionWorker final {
       const Instant sent = now();
       auto doubted =
           core_.sessions().until_doubted(*whole_).promise().then([] { return Status(); });
-      auto polling = polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout));
-      const Status polled = co_await std::move(polling).promise().exclusiveJoin(kj::mv(doubted));
+      const Status polled =
+          co_await polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout))
+              .promise()
+              .exclusiveJoin(kj::mv(doubted));
       if (whole_->is_doubted()) {
         co_await confirm();
         continue;
@@ -261,11 +262,9 @@ class SessionWorker final {
   rpc::Task<void> send_releases() {
     while (may_release()) {
       if (is_leaving() && assignment_.joined && !std::exchange(left_, true)) {
-        auto leaving = write_until_answered(GroupWrite::Leave());
-        co_await std::move(leaving);
+        co_await write_until_answered(GroupWrite::Leave());
       } else if (!releases_.empty()) {
-        auto releasing = write_until_answered(std::exchange(releases_, {}));
-        co_await std::move(releasing);
+        co_await write_until_answered(std::exchange(releases_, {}));
       } else {
         co_await has_writes_.wait();
       }
@@ -274,8 +273,7 @@ class SessionWorker final {
 
   rpc::Task<void> write_until_answered(GroupWrite::What what) {
     while (may_release()) {
-      auto writing = write(what);
-      const Status written = co_await kj::mv(writing);
+      const Status written = co_await write(what);
       if (written.ok() || is_definitive(written.error().code)) co_return;
       if (session_->ended.load() && !is_outage(written.error().code)) co_return;
       if (!is_retried(written.error())) co_return fail(written);
@@ -297,8 +295,7 @@ class SessionWorker final {
       }
       if (changes.empty()) co_await has_marks_.wait();
       for (const GroupWrite::Mark& mark : changes) {
-        auto writing = write(mark);
-        const Status written = co_await kj::mv(writing);
+        const Status written = co_await write(mark);
         if (!written.ok()) {
           if (written.error().outcome != Outcome::kNotApplied) {
             shown[mark.number] = {mark.number, mark.token};

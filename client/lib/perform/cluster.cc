@@ -59,8 +59,7 @@ rpc::Task<Status> read_all(Core& core, schema::SnapshotReader::Client reader, Sn
     // The sink may have blocked for long, on a slow pipe. That time must not count against the
     // member, so let the timer catch up first.
     co_await timer.afterDelay(0 * kj::SECONDS);
-    auto answered = timer.timeoutAfter(to_kj(kChunkTimeout), kj::mv(asked));
-    const Answer answer = co_await kj::mv(answered);
+    const Answer answer = co_await timer.timeoutAfter(to_kj(kChunkTimeout), kj::mv(asked));
     if (answer.hasFailure()) co_return to_error(answer.getFailure());
     const std::string_view data(reinterpret_cast<const char*>(answer.getData().begin()),
                                 answer.getData().size());
@@ -329,8 +328,7 @@ rpc::Task<Status> perform(Core& core, op::ReadSnapshot& op, SnapshotResult& resu
   if (!opened.ok()) co_return opened;
   std::string reason;
   try {
-    auto reading = read_all(core, reader, std::move(op.sink), result.size);
-    co_return co_await std::move(reading);
+    co_return co_await read_all(core, reader, std::move(op.sink), result.size);
   } catch (const kj::Exception& exception) {
     reason = exception.getDescription().cStr();
   }

@@ -45,10 +45,9 @@ rpc::Task<void> Directory::redial(Endpoint& endpoint) {
   // The older attempts stay, because all members may be slow.
   kj::Canceler& slot = endpoint.attempts[endpoint.attempts[1].isEmpty() ? 1 : 2];
   slot.cancel("replaced");
-  auto opening = slot.wrap(open_another(address).promise()).catch_([](kj::Exception&&) {
+  auto connection = co_await slot.wrap(open_another(address).promise()).catch_([](kj::Exception&&) {
     return std::shared_ptr<Connection>();
   });
-  auto connection = co_await kj::mv(opening);
   // A discovered endpoint may have been removed meanwhile.
   if (connection == nullptr || closed_ || find(address) != &endpoint) co_return;
   if (!admit(endpoint, *connection).ok()) co_return;

@@ -134,8 +134,8 @@ rpc::Task<Status> Logins::log_in(Connection& connection) {
 
 rpc::Task<std::optional<Status>> Logins::try_token(Connection& connection) {
   const std::uint64_t number = token_number_;
-  auto asking = connection.log_in(environment_, client_name_, {.token = token_.reveal()});
-  const Connection::LoginReply reply = co_await std::move(asking);
+  const Connection::LoginReply reply =
+      co_await connection.log_in(environment_, client_name_, {.token = token_.reveal()});
   if (number != token_number_) co_return std::nullopt;
   Status status = reply.status;
   if (status.ok() && !user_.empty() && !reply.user.empty() && reply.user != user_) {
@@ -214,8 +214,7 @@ rpc::Task<Status> Logins::send_password(Connection& connection) {
 }
 
 rpc::Task<Status> Logins::try_without_secret(Connection& connection) {
-  auto asking = connection.log_in(environment_, client_name_, {});
-  const Connection::LoginReply reply = co_await std::move(asking);
+  const Connection::LoginReply reply = co_await connection.log_in(environment_, client_name_, {});
   if (reply.status.ok() && !user_.empty() && !reply.user.empty() && reply.user != user_) {
     co_return other_user(reply.user);
   }

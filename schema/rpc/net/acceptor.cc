@@ -209,8 +209,7 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset
   if (!prepared) co_return;
   // The queue of handshakes has paced the others.
   if (!arrival.remote.encrypted) co_await await_turn(arrival.remote);
-  auto serving = serve_(std::move(arrival));
-  co_await kj::mv(serving);
+  co_await serve_(std::move(arrival));
 }
 
 // Counts in checks, so that neither our backlog nor our own pause is taken for the client's delay.
@@ -230,8 +229,7 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival, bool& is_queued) {
   if (options_.tls.context == nullptr || stream == nullptr) {
     report_failure(arrival.remote.address, "the client uses TLS, but this port has no certificate");
     // TLS libraries report any answer that is not TLS as such; an alert would mislead.
-    auto refusing = refuse_in_text(*arrival.stream, "This port does not use TLS.");
-    co_await std::move(refusing);
+    co_await refuse_in_text(*arrival.stream, "This port does not use TLS.");
     co_return false;
   }
   const bool secured = co_await secure(id, *stream, arrival.remote.address, is_queued);
@@ -267,8 +265,7 @@ Task<bool> Acceptor::shake_hands(Id id, Stream& stream, bool& is_queued) {
                    {.client_certificates = options_.tls.client_certificates});
   while (true) {
     is_queued = true;
-    auto step = handshake.run(stream.handshake_step());
-    co_await kj::mv(step);
+    co_await handshake.run(stream.handshake_step());
     is_queued = false;
     if (stream.finish_step()) co_return true;
     using Answered = HandshakeWorkers::Handshake::Answered;

@@ -71,20 +71,20 @@ rpc::Task<Status> gather_activity(Context& api, Flow& flow, ActivityCall call, C
   if (!only) co_return only.error();
 
   // One at a time for each connection, which bounds the memory of the answers.
-  auto turn = flow.reads[static_cast<std::size_t>(Lane::kListings)].lock();
-  const rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
+  const rpc::FifoMutex::Guard guard =
+      co_await flow.reads[static_cast<std::size_t>(Lane::kListings)].lock();
   const Duration timeout = std::min<Duration>(
       query.getSubject() == ActivitySubject::WATCHES ? kWatchScanTimeout : kActivityTimeout,
       deadline - api.deps.clock.now());
-  auto asking = ask_members<ActivityResults>(api, {*only, timeout}, [&](auto& member) {
-    auto request = member.activityRequest();
-    request.setQuery(query);
-    // A sum over the members also needs the rows that are not at the top of each.
-    request.getQuery().setLimit(is_top ? std::min(2 * limit + 50, kActivityRowsMax) : limit);
-    if (is_restricted) request.getQuery().setUser(to_text(caller->user));
-    return request;
-  });
-  const auto answers = co_await kj::mv(asking);
+  const auto answers =
+      co_await ask_members<ActivityResults>(api, {*only, timeout}, [&](auto& member) {
+        auto request = member.activityRequest();
+        request.setQuery(query);
+        // A sum over the members also needs the rows that are not at the top of each.
+        request.getQuery().setLimit(is_top ? std::min(2 * limit + 50, kActivityRowsMax) : limit);
+        if (is_restricted) request.getQuery().setUser(to_text(caller->user));
+        return request;
+      });
   if (!only->is_zero() && answers[0].response == nullptr) co_return answers[0].error;
 
   auto out = call.getResults();
@@ -146,13 +146,13 @@ rpc::Task<Status> close_activity(Context& api, CloseCall call, CallerPtr caller)
   const Result<MemberId> owner = member_called(api, id.substr(0, split));
   if (!owner) co_return owner.error();
   const bool is_sent = api.deps.peers.service_of(*owner) != nullptr;
-  auto asking = ask_members<schema::Maintenance::CloseResults>(api, {*owner}, [&](auto& member) {
-    auto request = member.closeRequest();
-    request.setId(asked.getId());
-    request.setWatch(asked.getWatch());
-    return request;
-  });
-  const auto answers = co_await kj::mv(asking);
+  const auto answers =
+      co_await ask_members<schema::Maintenance::CloseResults>(api, {*owner}, [&](auto& member) {
+        auto request = member.closeRequest();
+        request.setId(asked.getId());
+        request.setWatch(asked.getWatch());
+        return request;
+      });
   if (answers[0].response == nullptr) co_return in_doubt(answers[0].error, is_sent);
   call.getResults().setClosed(answers[0].response->getClosed());
   co_return Status::success();
@@ -169,8 +169,7 @@ rpc::Task<void> serve_activity(Context& api, Flow& flow, ActivityCall call, Call
 }
 
 rpc::Task<void> serve_close(Context& api, Flow&, CloseCall call, CallerPtr caller) {
-  auto closing = close_activity(api, call, caller);
-  const Status status = co_await std::move(closing);
+  const Status status = co_await close_activity(api, call, caller);
   if (!status.ok()) co_return refuse(api, call, status.error());
   api.fill(call.getResults().initHeader());
 }

@@ -303,9 +303,8 @@ rpc::Task<Status> report_activity(Context& api, ActivityCall call) {
   ActivityReport report(api, call);
   Flow flow;  // a member asks for many clients
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto reading =
-      api.scheduler.read(flow, Lane::kListings, deadline, [&](Lane) { return report.advance(); });
-  co_return co_await std::move(reading);
+  co_return co_await api.scheduler.read(flow, Lane::kListings, deadline,
+                                        [&](Lane) { return report.advance(); });
 }
 
 void merge_activity(const std::vector<schema::Activity::Reader>& rows, MergeOptions options,

@@ -39,10 +39,8 @@ rpc::Task<Result<LogSlice>> entries_after(Context& api, Index after, raft::LogId
   const raft::Core& core = api.deps.node.core();
   auto cached = core.entries(after.next(), end.index, kLogAnswerBytes);
   if (!cached.empty()) co_return LogSlice{core.at(after).value(), std::move(cached)};
-  auto turn = api.reading_log.lock();
-  const rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
-  auto reading = api.deps.disk.read_log(after.next(), end.index, kLogAnswerBytes);
-  co_return co_await kj::mv(reading);
+  const rpc::FifoMutex::Guard guard = co_await api.reading_log.lock();
+  co_return co_await api.deps.disk.read_log(after.next(), end.index, kLogAnswerBytes);
 }
 
 void encode_entries(const LogSlice& slice, schema::Maintenance::ReadLogResults::Builder out) {
@@ -73,8 +71,8 @@ rpc::Task<void> serve_read_log(Context& api, Flow& flow, ReadLogCall call, Calle
   const raft::LogId after{Term(asked.getTerm()), Index(asked.getIndex())};
   const Instant deadline = api.deadline(asked.getDeadlineMs());
   // One at a time for each connection, which bounds the memory of the answers.
-  auto turn = flow.reads[static_cast<std::size_t>(Lane::kListings)].lock();
-  const rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
+  const rpc::FifoMutex::Guard guard =
+      co_await flow.reads[static_cast<std::size_t>(Lane::kListings)].lock();
 
   // Read before the barrier, which then covers every write that was acknowledged by this time.
   const std::uint64_t time_ms = api.deps.clock.wall_ms();
@@ -85,9 +83,8 @@ rpc::Task<void> serve_read_log(Context& api, Flow& flow, ReadLogCall call, Calle
     return Scheduler::Slice{.records = 1};
   };
   const auto may = [&] { return api.gate.may_back_up(*caller); };
-  auto waiting = read_if_allowed(api, flow, call, *caller, "Maintenance.readLog", deadline,
-                                 Lane::kLarge, may, note_end);
-  co_await kj::mv(waiting);
+  co_await read_if_allowed(api, flow, call, *caller, "Maintenance.readLog", deadline, Lane::kLarge,
+                           may, note_end);
   if (!end) co_return;
   if (!cluster.is_zero() && cluster != api.options.cluster) {
     const Error error = make_error(ErrorCode::kWrongCluster, "this is cluster {:016x}, not {:016x}",
@@ -98,8 +95,8 @@ rpc::Task<void> serve_read_log(Context& api, Flow& flow, ReadLogCall call, Calle
   api.archive_expected_until = api.deps.clock.now() + kArchiveAbsenceMax;
   if (!cluster.is_zero() && after.index.is_zero()) api.archive_gap_ms = time_ms;
   const raft::LogId applied = end->position.applied;
-  auto reading = entries_after(api, after.index.is_zero() ? applied.index : after.index, applied);
-  const Result<LogSlice> slice = co_await kj::mv(reading);
+  const Result<LogSlice> slice =
+      co_await entries_after(api, after.index.is_zero() ? applied.index : after.index, applied);
   if (!slice.ok()) co_return refuse(api, call, slice.error());
   if (!after.index.is_zero() && slice->previous != after) {
     co_return refuse(api, call, never_had(after));

@@ -96,8 +96,7 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, LeadershipTransfer
 rpc::Task<Status> transfer_locally(Context& api, LeadershipTransferCall call, Instant deadline) {
   const LeadershipTransferRequest wanted{.from = MemberId(call.getParams().getFrom()),
                                          .target = MemberId(call.getParams().getTarget())};
-  auto transferring = transfer_leadership(api, wanted, deadline);
-  const auto leader = co_await std::move(transferring);
+  const auto leader = co_await transfer_leadership(api, wanted, deadline);
   if (!leader) co_return leader.error();
   auto out = respond(api, call);
   out.setLeader(leader->value());

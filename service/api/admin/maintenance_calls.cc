@@ -36,8 +36,7 @@ using DrainCall =
 
 rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadline) {
   const Revision compact_to(call.getParams().getRevision());
-  auto compacting = api.compactor.compact(compact_to, deadline);
-  const Status status = co_await kj::mv(compacting);
+  const Status status = co_await api.compactor.compact(compact_to, deadline);
   if (!status.ok()) co_return status;
   auto out = respond(api, call);
   out.setCompactRevision(api.deps.state.compacted().value());
@@ -83,8 +82,7 @@ void announce_alarms(Context& api, const std::vector<Alarm>& alarms,
 
 rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
   // A new leader may not have applied the alarms yet.
-  auto barrier = api.barrier.wait(deadline);
-  const Status status = co_await std::move(barrier);
+  const Status status = co_await api.barrier.wait(deadline);
   if (!status.ok()) co_return status;
   const auto raise = call.getParams().getRaise();
   const auto clear = call.getParams().getClear();
@@ -93,8 +91,7 @@ rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline
     co_return Status::success();
   }
   Bytes command = encode_alarms(raise, clear, api.deps.applier.stamp());
-  auto committing = api.deps.applier.commit(std::move(command), deadline);
-  const auto applied = co_await kj::mv(committing);
+  const auto applied = co_await api.deps.applier.commit(std::move(command), deadline);
   if (!applied) co_return applied.error();
   if (applied->failure) co_return *applied->failure;
   announce_alarms(api, applied->alarms_after, applied->alarms_before, "raised");
@@ -104,9 +101,8 @@ rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline
 }
 
 rpc::Task<Status> record_backup_locally(Context& api, RecordBackupCall, Instant deadline) {
-  auto committing =
-      api.deps.applier.commit(encode_record_backup(api.deps.applier.stamp()), deadline);
-  const auto applied = co_await kj::mv(committing);
+  const auto applied =
+      co_await api.deps.applier.commit(encode_record_backup(api.deps.applier.stamp()), deadline);
   co_return applied ? Status::success() : Status(applied.error());
 }
 
@@ -153,8 +149,7 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
     const std::uint64_t offset = call.getParams().getOffset();
     call.getResults().setSize(snapshot->size());
     if (offset >= snapshot->size()) co_return;
-    auto reading = piece(*snapshot, offset);
-    const Result<Bytes> data = co_await kj::mv(reading);
+    const Result<Bytes> data = co_await piece(*snapshot, offset);
     if (!data.ok()) co_return fail(call, data.error());
     call.getResults().setData(to_data(data->view()));
   }
@@ -203,13 +198,12 @@ rpc::Task<void> serve_alarms(Context& api, Flow&, AlarmsCall call, CallerPtr cal
       api.validator.check_call_size(asked.getRaise().size() + asked.getClear().size(),
                                     asked.totalSize().wordCount * sizeof(capnp::word));
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto done = serve_on_leader(api, call, *caller, alarms_locally, [](auto& leader, auto params) {
+  co_await serve_on_leader(api, call, *caller, alarms_locally, [](auto& leader, auto params) {
     auto request = leader.alarmsRequest();
     request.setRaise(params.getRaise());
     request.setClear(params.getClear());
     return request;
   });
-  co_await kj::mv(done);
 }
 
 void serve_log_level(Context& api, Flow&, LogLevelCall call, CallerPtr) {
@@ -225,12 +219,11 @@ rpc::Task<void> serve_compact(Context& api, Flow&, CompactCall call, CallerPtr c
     const Error error = make_error(ErrorCode::kInvalidArgument, "there is no revision 0");
     co_return refuse(api, call, error);
   }
-  auto done = serve_on_leader(api, call, *caller, compact_locally, [](auto& leader, auto params) {
+  co_await serve_on_leader(api, call, *caller, compact_locally, [](auto& leader, auto params) {
     auto request = leader.compactRequest();
     request.setRevision(params.getRevision());
     return request;
   });
-  co_await kj::mv(done);
 }
 
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller,
@@ -238,8 +231,7 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
   const bool is_local = call.getParams().getLocal();
   Status status = is_local ? check_joined(api) : Status::success();
   if (status.ok() && (!is_local || api.gate.is_catching_up())) {
-    auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
-    status = co_await std::move(barrier);
+    status = co_await api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
   if (api.snapshots >= kReadersMax) {
@@ -253,9 +245,8 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
 }
 
 rpc::Task<void> serve_record_backup(Context& api, Flow&, RecordBackupCall call, CallerPtr caller) {
-  auto done = serve_on_leader(api, call, *caller, record_backup_locally,
-                              [](auto& leader, auto) { return leader.recordBackupRequest(); });
-  co_await kj::mv(done);
+  co_await serve_on_leader(api, call, *caller, record_backup_locally,
+                           [](auto& leader, auto) { return leader.recordBackupRequest(); });
   api.fill(call.getResults().getHeader());
 }
 
@@ -264,14 +255,13 @@ rpc::Task<void> serve_drain(Context& api, Flow&, DrainCall call, CallerPtr) {
   if (member != api.options.self) {
     const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
     const bool is_sent = api.deps.peers.service_of(member) != nullptr;
-    auto asking =
-        ask_member<schema::Maintenance::DrainResults>(api, member, deadline, [&](auto& peer) {
+    const auto answer = co_await ask_member<schema::Maintenance::DrainResults>(
+        api, member, deadline, [&](auto& peer) {
           auto request = peer.drainRequest();
           request.setMember(member.value());
           request.setUndo(call.getParams().getUndo());
           return request;
         });
-    const auto answer = co_await kj::mv(asking);
     if (answer.response == nullptr) co_return refuse(api, call, in_doubt(answer.error, is_sent));
     call.setResults(*answer.response);
     co_return;

@@ -27,8 +27,7 @@ constexpr milliseconds kConditionTimeout{500};
 rpc::Task<Status> probe_locally(Context& api, ProbeCall call, Instant) {
   const std::string address = call.getParams().getPeerAddress();
   if (Status status = check_peer_address(address); !status.ok()) co_return status;
-  auto asking = probe(api, address);
-  const auto found = co_await std::move(asking);
+  const auto found = co_await probe(api, address);
   if (!found) co_return found.error();
   auto out = respond(api, call);
   auto identity = out.initIdentity();
@@ -42,8 +41,7 @@ rpc::Task<Status> probe_locally(Context& api, ProbeCall call, Instant) {
 }
 
 rpc::Task<Status> change_locally(Context& api, ChangeCall call, Instant deadline) {
-  auto changing = change_members(api, call.getParams().getChange(), deadline);
-  const auto changed = co_await std::move(changing);
+  const auto changed = co_await change_members(api, call.getParams().getChange(), deadline);
   if (!changed) co_return changed.error();
   auto out = respond(api, call);
   out.setMember(changed->member.value());
@@ -104,9 +102,8 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
   auto service = api.deps.peers.service_of(id);
   KJ_IF_MAYBE (capability, service) {
     try {
-      auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
+      const auto response = co_await until<capnp::Response<schema::Forward::ConditionResults>>(
           api, deadline, capability->castAs<schema::Forward>().conditionRequest().send());
-      const auto response = co_await kj::mv(sent);
       add(response.getCondition());
       co_return;
     } catch (const kj::Exception&) {
@@ -131,8 +128,7 @@ void require_learner(schema::MemberProgress::Builder learner) {
 
 rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant deadline) {
   // Without the barrier, a deposed leader would report an outdated membership.
-  auto barrier = api.barrier.wait(deadline);
-  const Status confirmed = co_await std::move(barrier);
+  const Status confirmed = co_await api.barrier.wait(deadline);
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();

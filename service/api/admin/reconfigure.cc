@@ -90,8 +90,7 @@ rpc::Task<Status> publish(Context& api, const raft::Identification& found,
   record.setName(to_text(found.name));
   record.setPeerAddress(to_text(address));
   record.setClientAddress(to_text(found.client_address));
-  auto publishing = publish_locally(api, record.asReader(), deadline);
-  co_return co_await std::move(publishing);
+  co_return co_await publish_locally(api, record.asReader(), deadline);
 }
 
 Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration& now,
@@ -150,8 +149,7 @@ rpc::Task<Result<std::optional<raft::Identification>>> probe_address(
     const auto wanted = change.getAddLearner();
     if (Status status = check(api, wanted); !status.ok()) co_return status.error();
     const std::string address = wanted.getPeerAddress();
-    auto asking = probe(api, address);
-    const auto found = co_await std::move(asking);
+    const auto found = co_await probe(api, address);
     if (!found) co_return found.error();
     co_return std::optional<raft::Identification>(*found);
   }
@@ -169,8 +167,7 @@ rpc::Task<Result<std::optional<raft::Identification>>> probe_address(
     const std::string address = change.getUpdateAddress().getPeerAddress();
     if (Status status = check_peer_address(address); !status.ok()) co_return status.error();
     // The member need not be listening there yet, but no other server may be.
-    auto asking = probe(api, address);
-    const auto found = co_await std::move(asking);
+    const auto found = co_await probe(api, address);
     if (!found && found.error().code == ErrorCode::kOverloaded) co_return found.error();
     if (found.ok() && (found->member != id || found->cluster != api.options.cluster)) {
       co_return make_error(ErrorCode::kWrongMember, "the server at {} is not {} but '{}'", address,
@@ -211,8 +208,7 @@ bool only_reports_membership(const Result<MemberPlan>& plan) {
 // that no other leader replaced it before this call. Otherwise it could still be rolled back: a
 // deposed leader keeps using the configuration that it appended last.
 rpc::Task<Result<Index>> committed_configuration(Context& api, Instant deadline) {
-  auto barrier = api.barrier.wait(deadline);
-  const Status confirmed = co_await std::move(barrier);
+  const Status confirmed = co_await api.barrier.wait(deadline);
   if (!confirmed.ok()) co_return confirmed.error();
   for (;;) {
     const raft::CoreStatus core = api.deps.node.status();
@@ -333,20 +329,17 @@ rpc::Task<Result<raft::Place>> claim_place(Context& api, std::string address,
   if (Status status = check_peer_address(address); !status.ok()) co_return status.error();
   const Term term = api.deps.node.term();
   const Instant deadline = api.deadline(0);
-  auto asking = probe(api, address);
-  auto found = co_await std::move(asking);
+  auto found = co_await probe(api, address);
   if (!found) co_return found.error();
   if (found->incarnation != incarnation || found->name.empty()) {
     co_return make_error(ErrorCode::kWrongMember, "another server answers at {}", address);
   }
-  auto committing = committed_configuration(api, deadline);
-  const auto index = co_await std::move(committing);
+  const auto index = co_await committed_configuration(api, deadline);
   if (!index) co_return index.error();
   if (api.deps.node.term() != term) co_return api.not_leader();
   if (Status status = grant_place(api, address, *found); !status.ok()) co_return status.error();
   // The name in the committed record is what ends the reservation for later leaders.
-  auto publishing = publish(api, *found, address, deadline);
-  const Status published = co_await std::move(publishing);
+  const Status published = co_await publish(api, *found, address, deadline);
   if (!published.ok()) co_return published.error();
   co_return raft::Place{found->cluster, found->member};
 }
@@ -356,8 +349,7 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
   if (source == ChangeSource::kCaller) {
     if (Status status = check_against_file(api, change); !status.ok()) co_return status.error();
   }
-  auto probing = probe_address(api, change);
-  auto found = co_await std::move(probing);
+  auto found = co_await probe_address(api, change);
   if (!found) co_return found.error();
   // A server has entries if an earlier leader added it in an entry that was never committed.
   if (source == ChangeSource::kClusterFile && *found) (*found)->empty = true;
@@ -371,8 +363,7 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
         if (!plan) co_return plan.error();
         co_return ChangedMembers{.member = plan->member, .made = false};
       }
-      auto committing = committed_configuration(api, deadline);
-      const auto index = co_await std::move(committing);
+      const auto index = co_await committed_configuration(api, deadline);
       if (!index) co_return index.error();
       committed = *index;
       continue;
@@ -380,19 +371,16 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
     if (!plan) co_return plan.error();
     if (!published) {
       const std::string address = plan->target->addresses.at(plan->member);
-      auto publishing = publish(api, **found, address, deadline);
-      const Status status = co_await std::move(publishing);
+      const Status status = co_await publish(api, **found, address, deadline);
       if (!status.ok()) co_return status.error();
       published = true;
       continue;
     }
     const auto place = api.deps.node.change_configuration(*plan->target);
     if (!place) co_return explain(api, place.error(), *plan->target);
-    auto settling = api.deps.applier.settled(*place, deadline);
-    const auto settled = co_await kj::mv(settling);
+    const auto settled = co_await api.deps.applier.settled(*place, deadline);
     if (!settled) co_return settled.error();
-    auto leaving = joint_configuration_left(api, deadline);
-    const Status left = co_await std::move(leaving);
+    const Status left = co_await joint_configuration_left(api, deadline);
     if (!left.ok()) co_return left.error();
     co_return ChangedMembers{.member = plan->member, .made = true};
   }
@@ -402,8 +390,7 @@ rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address)
   if (api.probes >= kProbesMax) co_return too_many_probes();
   ++api.probes;
   KJ_DEFER(--api.probes);
-  auto asking = api.deps.peers.probe(std::move(address), kProbeTimeout);
-  co_return co_await kj::mv(asking);
+  co_return co_await api.deps.peers.probe(std::move(address), kProbeTimeout);
 }
 
 Status check_peer_address(const std::string& address) {

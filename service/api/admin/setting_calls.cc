@@ -78,8 +78,7 @@ rpc::Task<Status> commit_issuer(Context& api, const SettingChange& change, Insta
   const auto& stored = api.deps.state.settings();
   if (stored.contains(change.name) && stored.at(change.name) == change.value)
     co_return Status::success();
-  auto committing = commit_setting(api, change, deadline);
-  const Status status = co_await std::move(committing);
+  const Status status = co_await commit_setting(api, change, deadline);
   if (!status.ok()) co_return status;
   api.events.announce({.kind = event_kind::kSetting,
                        .text = fmt::format("{} has the {}", change.name,
@@ -88,11 +87,9 @@ rpc::Task<Status> commit_issuer(Context& api, const SettingChange& change, Insta
 }
 
 rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, Instant deadline) {
-  auto barrier = api.barrier.wait(deadline);
-  Status status = co_await std::move(barrier);
+  Status status = co_await api.barrier.wait(deadline);
   while (status.ok() && has_setting_in_flight(api)) {
-    auto applying = api.deps.applier.applied(api.last_setting.index, deadline);
-    status = co_await kj::mv(applying);
+    status = co_await api.deps.applier.applied(api.last_setting.index, deadline);
   }
   if (!status.ok()) co_return status;
   if (!api.deps.applier.is_current()) co_return api.not_leader();
@@ -107,11 +104,10 @@ rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, I
     if (!status.ok()) co_return status;
   }
   const bool has_keys = change->value && names_issuer(change->name);
-  auto committing = (has_keys ? commit_issuer : commit_setting)(api, *change, deadline);
-  const Status committed = co_await std::move(committing);
+  const Status committed =
+      co_await (has_keys ? commit_issuer : commit_setting)(api, *change, deadline);
   if (!committed.ok()) co_return committed;
-  auto finding = find_unconfirmed(api);
-  const std::vector<std::string> unconfirmed = co_await std::move(finding);
+  const std::vector<std::string> unconfirmed = co_await find_unconfirmed(api);
   auto out = respond(api, call);
   out.setName(to_text(change->name));
   if (change->value)
@@ -176,9 +172,8 @@ rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call
     request.setDeadlineMs(api.remaining_ms(deadline));
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                          std::ref(remote));
-  const Status status = co_await std::move(done);
+  const Status status = co_await api.forwarder.run_on_leader(deadline, forwarding_for(*caller),
+                                                             std::ref(local), std::ref(remote));
   if (audited) audited->finish(status);
   if (!status.ok()) co_return refuse(api, call, status.error());
   if (!audited || has_keys) co_return;
@@ -196,10 +191,9 @@ rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr
   const std::uint32_t wanted_ms = call.getParams().getDeadlineMs();
   const milliseconds timeout(wanted_ms == 0 ? kSettingsTimeoutMs
                                             : std::min(wanted_ms, kSettingsTimeoutMs));
-  auto asking = ask_members<schema::Maintenance::SettingsResults>(
+  const SettingsAnswers answers = co_await ask_members<schema::Maintenance::SettingsResults>(
       api, {.timeout = timeout},
       [](schema::Forward::Client& member) { return member.settingsRequest(); });
-  const SettingsAnswers answers = co_await kj::mv(asking);
   auto out = respond(api, call);
   encode_missing(answers, out);
   api.deps.process.list_settings(out);

@@ -157,9 +157,8 @@ rpc::Task<void> serve_status_of(Context& api, Flow&, StatusOfCall call, CallerPt
   const MemberId member(call.getParams().getMember());
   const std::uint32_t timeout_ms = call.getParams().getDeadlineMs();
   const Instant deadline = api.deadline(timeout_ms == 0 ? kStatusOfTimeoutMs : timeout_ms);
-  auto asking = ask_member<schema::Forward::StatusResults>(
+  const auto answer = co_await ask_member<schema::Forward::StatusResults>(
       api, member, deadline, [](schema::Forward::Client& peer) { return peer.statusRequest(); });
-  const auto answer = co_await kj::mv(asking);
   if (answer.response == nullptr) co_return refuse(api, call, answer.error);
   call.getResults().setStatus(answer.response->getStatus());
   api.fill(call.getResults().initHeader());
@@ -178,8 +177,7 @@ rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr cal
              !commits.ok() && !caller->origin->getEtcd()) {
     status = commits;  // etcd's front end uses this call as a read barrier
   } else if (call.getParams().getLinearizable()) {
-    auto barrier = api.barrier.wait(deadline);
-    status = co_await std::move(barrier);
+    status = co_await api.barrier.wait(deadline);
   } else if (api.deps.node.leader().is_zero()) {
     status = make_error(ErrorCode::kNoQuorum, "{}", api.deps.peers.why_no_leader());
   }
@@ -195,9 +193,8 @@ rpc::Task<void> serve_events(Context& api, Flow&, EventsCall call, CallerPtr cal
       params.getAgo() ? now - std::min(now, params.getSinceMs()) : params.getSinceMs();
   const std::size_t limit =
       params.getLimit() == 0 ? kEventsByDefault : std::min(params.getLimit(), kEventsPerCallMax);
-  auto asking = ask_members<schema::Forward::EventsResults>(
+  const auto answers = co_await ask_members<schema::Forward::EventsResults>(
       api, {}, [](schema::Forward::Client& member) { return member.eventsRequest(); });
-  const auto answers = co_await kj::mv(asking);
   std::vector<ClusterEvent> records;
   for (const auto& answer : answers) {
     if (!answer.response) continue;

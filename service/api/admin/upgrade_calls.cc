@@ -48,9 +48,8 @@ rpc::Task<void> serve_upgrade(Context& api, Flow&, UpgradeCall call, CallerPtr c
     request.setDeadlineMs(api.remaining_ms(deadline));
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                          std::ref(remote));
-  Status status = co_await std::move(done);
+  Status status = co_await api.forwarder.run_on_leader(deadline, forwarding_for(*caller),
+                                                       std::ref(local), std::ref(remote));
   if (status.ok()) status = check_finished(call.getResults().getLevel());
   if (audited) audited->finish(status);
   if (!status.ok()) refuse(api, call, status.error());

@@ -200,17 +200,15 @@ rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call,
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
   // Otherwise a lagging member could return an assignment older than one that the worker has seen.
-  auto barrier = api.barrier.wait(deadline);
-  status = co_await std::move(barrier);
+  status = co_await api.barrier.wait(deadline);
   if (status.ok()) status = may_await_shards(api, *caller, name, lease);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
   auto has_changed = [&] {
     return OwnedShards(api.deps.state, name, lease).version() != params.getVersion();
   };
-  auto waiting = api.locks.wait_until(std::string(name), lease, std::ref(has_changed), deadline,
-                                      caller->holder);
-  status = co_await kj::mv(waiting);
+  status = co_await api.locks.wait_until(std::string(name), lease, std::ref(has_changed), deadline,
+                                         caller->holder);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
   // One entry can wake a thousand workers. The scheduler spreads their answers over turns.
@@ -220,8 +218,8 @@ rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call,
     OwnedShards(api.deps.state, name, lease).write_to(respond(api, call).initAssignment());
     return answered(call, 1);
   };
-  auto answering = api.scheduler.read(flow, Lane::kSmall, api.deadline(0), std::ref(answer));
-  const Status scheduled = co_await std::move(answering);
+  const Status scheduled =
+      co_await api.scheduler.read(flow, Lane::kSmall, api.deadline(0), std::ref(answer));
   if (status.ok()) status = scheduled;
   if (!status.ok()) refuse(api, call, status.error());
 }
@@ -230,21 +228,19 @@ rpc::Task<void> serve_group_show(Context& api, Flow& flow, GroupShowCall call, C
   const KeyRange name{.begin = view(call.getParams().getName())};
   const Status status = api.validator.check_group_name(name.begin);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Group.show", api.deadline(0), Lane::kListings,
       [&] { return api.gate.may_join(*caller, name); },
       [&] { return answered(call, answer_group_show(api, call)); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_group_list(Context& api, Flow& flow, GroupListCall call, CallerPtr caller) {
   const KeyRange names{.kind = KeyRange::Kind::kPrefix,
                        .begin = view(call.getParams().getPrefix())};
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Group.list", api.deadline(0), Lane::kListings,
       [&] { return api.gate.may_join(*caller, names); },
       [&] { return answered(call, answer_group_list(api, call)); });
-  co_await std::move(reading);
 }
 
 class GroupService final : public Service<schema::Group> {

@@ -85,13 +85,12 @@ Result<std::size_t> answer_get(Context& api, LeaseGetCall& call, const std::stri
 rpc::Task<Status> get_locally(Context& api, Flow& flow, LeaseGetCall call, std::string after,
                               Instant deadline) {
   Status found;
-  auto reading = read_linearizably(api, flow, deadline, Lane::kListings, [&] {
+  const Status status = co_await read_linearizably(api, flow, deadline, Lane::kListings, [&] {
     const auto records = answer_get(api, call, after);
     if (records) return answered(call, *records);
     found = records.error();
     return Scheduler::Slice{.records = 1};
   });
-  const Status status = co_await std::move(reading);
   if (!status.ok()) co_return status;
   co_return found;
 }
@@ -128,9 +127,8 @@ struct LeasePage {
 rpc::Task<Status> list_locally(Context& api, Flow& flow, LeaseListCall call, Instant deadline) {
   LeasePage page{.after = LeaseId(call.getParams().getAfter()),
                  .sessions_only = call.getParams().getSessionsOnly()};
-  auto reading =
-      read_linearizably(api, flow, deadline, Lane::kListings, [&] { return page.fill(api); });
-  const Status status = co_await std::move(reading);
+  const Status status = co_await read_linearizably(api, flow, deadline, Lane::kListings,
+                                                   [&] { return page.fill(api); });
   if (!status.ok()) co_return status;
   if (!page.status.ok()) co_return page.status;
   auto out = respond(api, call);
@@ -193,8 +191,8 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
       auto request = leader.listRequest();
       request.setSessionsOnly(call.getParams().getSessionsOnly());
       request.setAfter(after);
-      auto sent = until<capnp::Response<schema::Lease::ListResults>>(api, deadline, request.send());
-      const auto page = co_await kj::mv(sent);
+      const auto page = co_await until<capnp::Response<schema::Lease::ListResults>>(api, deadline,
+                                                                                    request.send());
       if (page.hasFailure()) co_return decode(page.getFailure());
       std::vector<schema::LeaseInfo::Reader> own;
       for (const auto lease : page.getLeases()) {
@@ -227,19 +225,17 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
 rpc::Task<Status> query_leader(Context& api, Flow& flow, std::size_t records, Forwarder::Job job) {
   std::optional<WriteWindow::Permit> permit;
   if (!api.leader.is_local() && job.forwarding == Forwarding::kAllowed) {
-    auto queueing = api.scheduler.lock(flow.reads[static_cast<std::size_t>(Lane::kListings)],
-                                       ErrorCause::kListings, job.deadline);
-    const auto in_flow = co_await std::move(queueing);
+    const auto in_flow = co_await api.scheduler.lock(
+        flow.reads[static_cast<std::size_t>(Lane::kListings)], ErrorCause::kListings, job.deadline);
     if (!in_flow) co_return in_flow.error();
     permit.emplace(
         api.scheduler.window(),
         WriteWindow::Call{.bytes = records * Scheduler::kBytesPerRecord, .sender = flow.sender});
-    auto waiting = api.scheduler.await_grant(*permit, job.deadline);
-    const Status granted = co_await std::move(waiting);
+    const Status granted = co_await api.scheduler.await_grant(*permit, job.deadline);
     if (!granted.ok()) co_return granted;
   }
-  auto running = api.forwarder.run_on_leader(job.deadline, job.forwarding, job.local, job.remote);
-  const Status status = co_await std::move(running);
+  const Status status =
+      co_await api.forwarder.run_on_leader(job.deadline, job.forwarding, job.local, job.remote);
   if (permit) permit->finish();
   co_return status;
 }
@@ -277,9 +273,8 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
                                                              limit == 0 ? SIZE_MAX : limit})
                                     : 0;
   for (int page = 0; page < kPagesMax; ++page) {
-    auto done = query_leader(
+    status = co_await query_leader(
         api, flow, records, {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});
-    status = co_await std::move(done);
     if (!status.ok()) co_return refuse(api, call, status.error());
     if (!restricted) co_return;
     auto out = call.getResults();
@@ -307,9 +302,9 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
     request.setAfter(call.getParams().getAfter());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = query_leader(api, flow, std::min(api.deps.state.lease_count(), kLeasesPerPage),
-                           {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});
-  const Status status = co_await std::move(done);
+  const Status status =
+      co_await query_leader(api, flow, std::min(api.deps.state.lease_count(), kLeasesPerPage),
+                            {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});
   if (!status.ok()) refuse(api, call, status.error());
 }
 

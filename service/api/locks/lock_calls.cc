@@ -188,13 +188,11 @@ rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, Caller
   const LockName name = decode(params.getLock());
   const LeaseId lease(params.getLease());
   // The leader acknowledged the acquire, but this member may not have applied it yet.
-  auto barrier = api.barrier.wait(deadline);
-  status = co_await std::move(barrier);
+  status = co_await api.barrier.wait(deadline);
   if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto waiting =
-      api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline, caller->holder);
-  status = co_await kj::mv(waiting);
+  status = co_await api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline,
+                                   caller->holder);
   if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto out = respond(api, call);
@@ -214,32 +212,29 @@ rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, Cal
   Status status = api.validator.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
   const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Lock.show", api.deadline(0), lane,
       [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
       [&] { return answered(call, answer_show(api, call)); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, CallerPtr caller) {
   const KeyRange names{.kind = KeyRange::Kind::kPrefix,
                        .begin = view(call.getParams().getPrefix())};
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Lock.list", api.deadline(0), Lane::kListings,
       [&] { return api.gate.may_lock(*caller, names, call.getParams().getElections()); },
       [&] { return answered(call, answer_list(api, call)); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_lock_history(Context& api, Flow& flow, LockHistoryCall call,
                                    CallerPtr caller) {
   Status status = api.validator.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Lock.history", api.deadline(0), Lane::kListings,
       [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
       [&] { return answered(call, answer_history(api, call)); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_job_show(Context& api, Flow& flow, JobShowCall call, CallerPtr caller) {
@@ -247,21 +242,19 @@ rpc::Task<void> serve_job_show(Context& api, Flow& flow, JobShowCall call, Calle
   if (name.begin.empty()) {
     co_return refuse(api, call, make_error(ErrorCode::kEmptyKey, "the name of the job is empty"));
   }
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Lock.showJob", api.deadline(0), Lane::kListings,
       [&] { return api.gate.may_lock(*caller, name, false); },
       [&] { return answered(call, answer_job_show(api, call)); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_job_list(Context& api, Flow& flow, JobListCall call, CallerPtr caller) {
   const KeyRange names{.kind = KeyRange::Kind::kPrefix,
                        .begin = view(call.getParams().getPrefix())};
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Lock.listJobs", api.deadline(0), Lane::kListings,
       [&] { return api.gate.may_lock(*caller, names, false); },
       [&] { return answered(call, answer_job_list(api, call)); });
-  co_await std::move(reading);
 }
 
 class LockService final : public Service<schema::Lock> {
@@ -303,8 +296,7 @@ rpc::Task<bool> is_queued_acquire(Context& api, schema::Write::Reader acquire) {
   };
   // A first request must not pay for the barrier.
   if (!is_queued()) co_return false;
-  auto barrier = api.barrier.wait(api.deadline(kRepeatBarrierMs));
-  const Status current = co_await std::move(barrier);
+  const Status current = co_await api.barrier.wait(api.deadline(kRepeatBarrierMs));
   co_return current.ok() && is_queued();
 }
 

@@ -30,8 +30,7 @@ struct Renewals {
 
 rpc::Task<Status> commit_renewals(Context& api, RenewCall call, const Renewals& renewals) {
   const Term term = api.deps.node.term();
-  auto renewing = api.leases.renew(renewals.leases, renewals.pace);
-  const auto renewed = co_await kj::mv(renewing);
+  const auto renewed = co_await api.leases.renew(renewals.leases, renewals.pace);
   if (!renewed) co_return renewed.error();
   if (api.deps.node.term() != term) co_return api.not_leader();  // its rules may have been outdated
   auto results = respond(api, call).initResults(list_size(renewed->size()));
@@ -99,8 +98,7 @@ rpc::Task<Status> forward_renewals(Context& api, RenewCall call, const Renewals&
   const RenewalRelay::Outgoing outgoing{.deadline = renewals.deadline,
                                         .bytes = renewals.leases.size() * sizeof(LeaseId),
                                         .may_share = !call.getParams().getUrgent()};
-  auto sent = api.renewal_relay.forward(kj::mv(*leader), call, outgoing, std::cref(fill));
-  co_return co_await std::move(sent);
+  co_return co_await api.renewal_relay.forward(kj::mv(*leader), call, outgoing, std::cref(fill));
 }
 
 rpc::Task<Status> renew_on_leader(Context& api, RenewCall call, const Renewals& renewals,
@@ -109,9 +107,8 @@ rpc::Task<Status> renew_on_leader(Context& api, RenewCall call, const Renewals& 
   auto remote = [&](const schema::Forward::Client&) {
     return forward_renewals(api, call, renewals);
   };
-  auto done =
-      api.forwarder.run_on_leader(renewals.deadline, forwarding, std::ref(local), std::ref(remote));
-  co_return co_await std::move(done);
+  co_return co_await api.forwarder.run_on_leader(renewals.deadline, forwarding, std::ref(local),
+                                                 std::ref(remote));
 }
 
 CallerPtr caller_of(schema::UndecidedRenewals::Reader forwarded) {
@@ -197,8 +194,8 @@ rpc::Task<Status> renew_unchecked(Context& api, LeaseId lease, Instant deadline)
                           {lease},
                           Pace::kUrgent,
                           deadline};
-  auto renewing = renew_on_leader(api, RenewCall(call), renewals, Forwarding::kAllowed);
-  const Status status = co_await std::move(renewing);
+  const Status status =
+      co_await renew_on_leader(api, RenewCall(call), renewals, Forwarding::kAllowed);
   if (!status.ok()) co_return status;
   const auto result = call.results().getResults()[0];
   co_return result.isFailure() ? Status(decode(result.getFailure())) : Status::success();

@@ -273,9 +273,8 @@ rpc::Task<void> serve_list(Context& api, Flow& flow, ListKeysCall call, CallerPt
         .done = !records, .records = records ? *records : 1, .bytes_held = listing.bytes_held()};
   };
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto reading =
-      read_if_allowed(api, flow, call, *caller, "Kv.listKeys", deadline, Lane::kLarge, may, slice);
-  co_await std::move(reading);
+  co_await read_if_allowed(api, flow, call, *caller, "Kv.listKeys", deadline, Lane::kLarge, may,
+                           slice);
 }
 
 }  // namespace coord::service

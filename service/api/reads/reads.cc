@@ -45,8 +45,7 @@ void encode_got(const Got& got, schema::Consistency::Builder out) {
 }
 
 rpc::Task<Status> reach(Context& api, Revision revision, Instant deadline, Got& got) {
-  auto reached = api.deps.applier.reached(revision, deadline);
-  Status status = co_await kj::mv(reached);
+  Status status = co_await api.deps.applier.reached(revision, deadline);
   got = {schema::Consistency::AT_LEAST, api.deps.state.revision().value()};
   co_return status;
 }
@@ -88,8 +87,7 @@ rpc::Task<Status> refresh_rules(Context& api, const Caller& caller,
                           api.gate.may_read(caller, decode(read.getRange())).ok());
   }
   if (allowed && api.gate.check_rules_age().ok()) co_return Status::success();
-  auto catching_up = api.gate.catch_up();
-  const Status caught_up = co_await kj::mv(catching_up);
+  const Status caught_up = co_await api.gate.catch_up();
   const Status age = api.gate.check_rules_age();
   co_return allowed || !age.ok() ? age : caught_up;
 }
@@ -347,8 +345,7 @@ rpc::Task<void> read_and_answer(Context& api, Flow& flow, ReadCall& call, const 
     if (!authenticated.ok()) return Scheduler::Slice{.records = 1};
     return read_slice(api, *caller, reads, lane, sink, reading);
   };
-  auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
-  Status status = co_await std::move(scheduled);
+  Status status = co_await api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
   if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
   count_reads(api, caller, reads, status.ok() ? &*reading : nullptr);
   if (!status.ok()) co_return refuse(api, call, status.error());
@@ -428,36 +425,31 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
   timer.enter(Stage::kReadBarrier);
   Got got;
   const Instant deadline = api.deadline(params.getDeadlineMs());
-  auto barrier = wait_for_consistency(api, params.getConsistency(), deadline, got);
-  Status status = co_await std::move(barrier);
+  Status status = co_await wait_for_consistency(api, params.getConsistency(), deadline, got);
   const bool is_weak = got.which != schema::Consistency::LINEARIZABLE;
   if (status.ok() && is_weak) status = check_joined(api);
   if (status.ok() && is_weak && (api.gate.enabled() || api.gate.is_catching_up())) {
-    auto refreshing = refresh_rules(api, *caller, reads);
-    status = co_await std::move(refreshing);
+    status = co_await refresh_rules(api, *caller, reads);
   }
   if (!status.ok()) {
     count_reads(api, caller, reads, nullptr);
     co_return refuse(api, call, status.error());
   }
-  auto serving = read_and_answer(api, flow, call, caller, sink, got, deadline, timer);
-  co_await std::move(serving);
+  co_await read_and_answer(api, flow, call, caller, sink, got, deadline, timer);
 }
 
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const KeyRange key{.begin = view(call.getParams().getKey())};
   HistoryPage page{.cursor = std::string(view(call.getParams().getCursor()))};
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, "Kv.history", deadline, Lane::kListings,
       [&] { return api.gate.may_read(*caller, key); }, [&] { return page.fill(api, call); });
-  co_await std::move(reading);
 }
 
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto barrier = api.barrier.wait(deadline);
-  Status status = co_await std::move(barrier);
+  Status status = co_await api.barrier.wait(deadline);
   if (status.ok())
     status = api.gate.record(*caller, "Kv.revisionAt", api.gate.authenticate(*caller));
   if (!status.ok()) co_return refuse(api, call, status.error());

@@ -467,8 +467,7 @@ rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, Ca
   if (api.gate.enabled() &&
       (!api.gate.check_rules_age().ok() || may_lack_rights(api.gate, *caller, reads))) {
     timer.enter(Stage::kReadBarrier);
-    auto catching_up = api.gate.catch_up();
-    status = co_await kj::mv(catching_up);
+    status = co_await api.gate.catch_up();
     if (!status.ok()) co_return refuse(api, call, status.error());
   }
 
@@ -484,8 +483,7 @@ rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, Ca
     return current.ok() ? reading.advance(lane) : Scheduler::Slice{.records = 1};
   };
   timer.enter(Stage::kQueued);
-  auto scheduled = api.scheduler.read(connection.flow, Lane::kSmall, deadline, std::ref(slice));
-  status = co_await std::move(scheduled);
+  status = co_await api.scheduler.read(connection.flow, Lane::kSmall, deadline, std::ref(slice));
   if (status.ok()) status = current.ok() ? feed.status() : current;
 
   timer.add(Operation::kGet, reading.answered());

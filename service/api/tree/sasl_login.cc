@@ -40,8 +40,7 @@ rpc::Task<Result<std::string>> find_sasl_identity(Context& api, CallerPtr caller
     return std::string();
   };
   if (bound().empty() && !api.gate.is_certainly_off()) {
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     if (!current.ok() && api.gate.enabled()) co_return current.error();
   }
   if (!bound().empty() || !api.gate.enabled() || caller->by_default) co_return bound();
@@ -68,22 +67,19 @@ kj::Promise<Result<TreeFeed::SaslReply>> TreeConnection::answer_sasl(
 
 rpc::Task<Result<TreeFeed::SaslReply>> TreeConnection::step_sasl(CallerPtr who,
                                                                  std::optional<std::string> token) {
-  auto stepping = api_.sasl->step(sasl_, std::move(token));
-  const SaslStep step = co_await std::move(stepping);
+  const SaslStep step = co_await api_.sasl->step(sasl_, std::move(token));
   std::string what = sasl_->is_kerberos ? "Kerberos" : "DIGEST-MD5";
   if (!step.name.empty()) what.append(" ").append(step.name);
   AuditRecord record{AuditRecord::Event::kLogin, step.name, who->address, what};
   Status status = step.status;
   // A valid ticket is no guess, and so never waits.
   if (status.ok() ? step.is_last && !sasl_->is_kerberos : is_refusal(status.error())) {
-    auto throttling = throttle_sasl(api_, record, status);
-    status = co_await std::move(throttling);
+    status = co_await throttle_sasl(api_, record, status);
   }
   // Also before the last step, in which Java's client overlooks a refusal by Kerberos.
   std::string identity;
   if (status.ok() && !step.name.empty()) {
-    auto finding = find_sasl_identity(api_, who, step);
-    const Result<std::string> found = co_await std::move(finding);
+    const Result<std::string> found = co_await find_sasl_identity(api_, who, step);
     if (found) identity = *found;
     if (!found) status = found.error();
   }

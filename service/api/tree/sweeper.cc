@@ -117,8 +117,7 @@ rpc::Task<void> NodeSweeper::run() {
     unblocked = clock.now();
     // No more commands than these nodes need: a further one would take their parents.
     for (std::size_t swept = 0; swept < left; swept += limits::kSweptNodesMax) {
-      auto committing = commit(encode_sweep_nodes(api_.deps.applier.stamp()));
-      const bool committed = co_await std::move(committing);
+      const bool committed = co_await commit(encode_sweep_nodes(api_.deps.applier.stamp()));
       if (!committed) break;
     }
   }
@@ -158,8 +157,7 @@ rpc::Task<std::size_t> NodeSweeper::sweep() {
       }
       return ++count < kSweepSliceNodes && bytes < kSweepSliceBytes;
     });
-    auto erasing = erase(std::move(ripe));
-    const bool erased = co_await std::move(erasing);
+    const bool erased = co_await erase(std::move(ripe));
     if (!erased) break;
     if (!complete) co_await api_.deps.clock.timer.afterDelay(1 * kj::MILLISECONDS);
   }
@@ -180,8 +178,7 @@ rpc::Task<bool> NodeSweeper::erase(Paths paths) {
   {
     candidates_ = &paths;
     KJ_DEFER(candidates_ = nullptr);
-    auto flushing = commit(encode_compact(Revision(), applier.stamp()));
-    const bool flushed = co_await std::move(flushing);
+    const bool flushed = co_await commit(encode_compact(Revision(), applier.stamp()));
     if (!flushed) co_return false;
   }
   // No co_await until all deletes are proposed.

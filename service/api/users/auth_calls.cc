@@ -90,8 +90,7 @@ rpc::Task<AuthCommitted> ensure_password(Context& api, AuthChangeCall call, Call
                                          schema::AuthCommand::Builder command, Secret password,
                                          Instant deadline) {
   AuthCommitted committed;
-  auto barrier = api.barrier.wait(deadline);
-  committed.status = co_await std::move(barrier);
+  committed.status = co_await api.barrier.wait(deadline);
   if (!committed.status.ok()) co_return committed;
   call.getResults().setExisted(true);
   const auto wanted = capnp::clone(command.getChange().getAddUser().asReader());
@@ -108,8 +107,7 @@ rpc::Task<AuthCommitted> ensure_password(Context& api, AuthChangeCall call, Call
   AuditedCall audited(
       api.audit, caller,
       fmt::format("Auth.change (setPassword = (user = \"{}\"))", view(wanted->getUser())));
-  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
-  committed = co_await std::move(committing);
+  committed = co_await commit_auth(api, command.asReader(), *caller->origin, deadline);
   audited.finish(committed.status);
   call.getResults().setPasswordChanged(committed.status.ok());
   co_return committed;
@@ -182,11 +180,10 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
                               std::string_view method,
                               std::size_t (*answer)(const Context&, Call&)) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto reading = read_if_allowed(
+  co_await read_if_allowed(
       api, flow, call, *caller, method, deadline, Lane::kListings,
       [&] { return may_list(api, *caller, call); },
       [&] { return answered(call, answer(api, call)); });
-  co_await std::move(reading);
 }
 
 void serve_auth_status(Context& api, Flow&, AuthStatusCall call, CallerPtr caller) {
@@ -207,9 +204,8 @@ rpc::Task<void> serve_auth_renew(Context& api, Flow&, AuthRenewCall call, Caller
     capnp::MallocMessageBuilder message(16);
     auto command = message.initRoot<schema::AuthCommand>();
     command.setRenewToken(token_ttl_ms(api));
-    auto committing = commit_auth(api, command.asReader(), *caller->origin,
-                                  api.deadline(call.getParams().getDeadlineMs()));
-    const AuthCommitted committed = co_await std::move(committing);
+    const AuthCommitted committed = co_await commit_auth(
+        api, command.asReader(), *caller->origin, api.deadline(call.getParams().getDeadlineMs()));
     status = committed.status;
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
@@ -224,9 +220,8 @@ rpc::Task<void> serve_logout(ApiConnection& connection, LogoutCall call, CallerP
     capnp::MallocMessageBuilder message(16);
     auto command = message.initRoot<schema::AuthCommand>();
     command.setRemoveToken();
-    auto committing = commit_auth(api, command.asReader(), *caller->origin,
-                                  api.deadline(call.getParams().getDeadlineMs()));
-    const AuthCommitted committed = co_await std::move(committing);
+    const AuthCommitted committed = co_await commit_auth(
+        api, command.asReader(), *caller->origin, api.deadline(call.getParams().getDeadlineMs()));
     status = committed.status;
   }
   if (!caller->user.empty()) {
@@ -261,21 +256,20 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   ++link.changing_rights;
   KJ_DEFER(--link.changing_rights);
   if (!password.view().empty()) {
-    auto hashing = api.passwords.hash(Secret(password.view()));
-    const Result<std::string> hash = co_await kj::mv(hashing);
+    const Result<std::string> hash = co_await api.passwords.hash(Secret(password.view()));
     if (!hash) {
       audited.finish(hash.error());
       co_return refuse(api, call, hash.error());
     }
     account_of(command.getChange()).setPassword(to_data(*hash));
   }
-  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
-  AuthCommitted committed = co_await std::move(committing);
+  AuthCommitted committed =
+      co_await commit_auth(api, command.asReader(), *caller->origin, deadline);
   audited.finish(committed.status);
   if (call.getParams().getEnsure() && !committed.status.ok() &&
       committed.status.error().code == ErrorCode::kUserExists) {
-    auto ensuring = ensure_password(api, call, caller, command, std::move(password), deadline);
-    const AuthCommitted ensured = co_await std::move(ensuring);
+    const AuthCommitted ensured =
+        co_await ensure_password(api, call, caller, command, std::move(password), deadline);
     committed.status = ensured.status;
     if (!ensured.index.is_zero()) committed.unconfirmed = ensured.unconfirmed;
   }

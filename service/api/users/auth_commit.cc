@@ -74,11 +74,9 @@ namespace {
 // A member that misses `enable` would serve its keys to anyone for as long as it is cut off. This
 // also lets every member see the users first, which Gate::is_certainly_off() relies on.
 rpc::Task<Status> require_all_members(Context& api, Instant deadline) {
-  auto barrier = api.barrier.wait(deadline);
-  const Status current = co_await std::move(barrier);
+  const Status current = co_await api.barrier.wait(deadline);
   if (!current.ok()) co_return current;
-  auto finding = find_unconfirmed(api);
-  const std::vector<std::string> missing = co_await std::move(finding);
+  const std::vector<std::string> missing = co_await find_unconfirmed(api);
   if (missing.empty()) co_return Status::success();
   co_return make_error(ErrorCode::kUnreachable,
                        "enabling access control needs every member, but these are unreachable or "
@@ -92,8 +90,7 @@ rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader 
   const bool enables =
       command.isFirstAdmin() || (command.isChange() && command.getChange().isEnable());
   if (enables && !api.gate.enabled()) {
-    auto requiring = require_all_members(api, deadline);
-    const Status status = co_await std::move(requiring);
+    const Status status = co_await require_all_members(api, deadline);
     if (!status.ok()) co_return status;
   }
   Stamp stamp = api.deps.applier.stamp();
@@ -107,8 +104,7 @@ rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader 
   // Even if the change failed: a retry finds the user gone, but its first attempt may be
   // unconfirmed.
   if (command.isChange() || command.isRemoveToken()) {
-    auto finding = find_unconfirmed(api);
-    committed.unconfirmed = co_await std::move(finding);
+    committed.unconfirmed = co_await find_unconfirmed(api);
   }
   if (applied->failure) co_return *applied->failure;
   co_return Status::success();
@@ -122,9 +118,8 @@ rpc::Task<Status> forward_auth(Context& api, schema::Forward::Client leader,
     request.setCommand(command);
     request.setOrigin(origin);
     request.setDeadlineMs(api.remaining_ms(deadline));
-    auto sent =
-        until<capnp::Response<schema::Forward::CommitAuthResults>>(api, deadline, request.send());
-    const auto response = co_await kj::mv(sent);
+    const auto response = co_await until<capnp::Response<schema::Forward::CommitAuthResults>>(
+        api, deadline, request.send());
     committed.index = Index(response.getIndex());
     for (const auto name : response.getUnconfirmed()) {
       committed.unconfirmed.emplace_back(view(name));
@@ -146,13 +141,12 @@ rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader c
   auto remote = [&](schema::Forward::Client leader) {
     return forward_auth(api, kj::mv(leader), command, origin, deadline, committed);
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, std::ref(local), std::ref(remote));
-  committed.status = co_await std::move(done);
+  committed.status =
+      co_await api.forwarder.run_on_leader(deadline, forwarding, std::ref(local), std::ref(remote));
   if (committed.status.ok() && !command.isChange() && !command.isRemoveToken()) {
     // The caller's answer describes the token as this member sees it. It is valid either way.
     const Instant soon = std::min(deadline, api.deps.clock.now() + kConfirmTimeout);
-    auto applying = api.deps.applier.applied(committed.index, soon);
-    static_cast<void>(co_await kj::mv(applying));
+    static_cast<void>(co_await api.deps.applier.applied(committed.index, soon));
   }
   co_return committed;
 }
@@ -160,8 +154,7 @@ rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader c
 rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call) {
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
-  auto applying = api.deps.applier.applied(Index(params.getIndex()), deadline);
-  Status status = co_await kj::mv(applying);
+  Status status = co_await api.deps.applier.applied(Index(params.getIndex()), deadline);
   if (status.ok()) status = co_await await_durable_access_control(api, deadline);
   if (!status.ok()) encode(status.error(), call.getResults().initFailure());
 }

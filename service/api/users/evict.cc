@@ -136,9 +136,8 @@ rpc::Task<void> serve_evict(Context& api, Flow& flow, EvictCall call, schema::Kv
   do {
     const LeaseId from = search.after;
     const std::string from_group = search.after_group;
-    auto reading =
-        read_linearizably(api, flow, deadline, Lane::kListings, [&search] { return search.run(); });
-    status = co_await std::move(reading);
+    status = co_await read_linearizably(api, flow, deadline, Lane::kListings,
+                                        [&search] { return search.run(); });
     if (!status.ok()) co_return refuse(api, call, status.error());
     if (search.leases.empty() && search.shards.empty()) continue;
     auto request = kv.writeRequest();

@@ -22,8 +22,7 @@ rpc::Task<Status> propose_first_admin(Context& api, const std::string& user,
                                       const ReadPassword& read_password) {
   const Instant deadline = api.deadline(0);
   // A member that is new or behind must not need the password: its file may be gone.
-  auto barrier = api.barrier.wait(deadline);
-  const Status status = co_await std::move(barrier);
+  const Status status = co_await api.barrier.wait(deadline);
   if (!status.ok()) co_return status;
   if (api.deps.state.access().was_ever_enabled()) {
     co_return make_error(ErrorCode::kUserExists, "access control was enabled before");
@@ -35,14 +34,12 @@ rpc::Task<Status> propose_first_admin(Context& api, const std::string& user,
   auto command = message.initRoot<schema::AuthCommand>();
   command.initFirstAdmin().setUser(to_text(user));
   if (!password->view().empty()) {
-    auto hashing = api.passwords.hash(*std::move(password));
-    const Result<std::string> hash = co_await kj::mv(hashing);
+    const Result<std::string> hash = co_await api.passwords.hash(*std::move(password));
     if (!hash) co_return hash.error();
     command.getFirstAdmin().setPassword(to_data(*hash));
   }
   const schema::Origin::Reader nobody;
-  auto committing = commit_auth(api, command.asReader(), nobody, deadline);
-  const AuthCommitted committed = co_await std::move(committing);
+  const AuthCommitted committed = co_await commit_auth(api, command.asReader(), nobody, deadline);
   co_return committed.status;
 }
 
@@ -61,8 +58,7 @@ rpc::Task<bool> create_first_admin(Context& api, std::string user, ReadPassword 
       api.gate.close_until_secured(closed + ": " + api.deps.peers.why_no_leader());
       continue;
     }
-    auto proposing = propose_first_admin(api, user, password);
-    const Status status = co_await std::move(proposing);
+    const Status status = co_await propose_first_admin(api, user, password);
     if (status.ok()) {
       created = true;
       api.audit.add({AuditRecord::Event::kAdministration, user, "", "first-admin"}, status);

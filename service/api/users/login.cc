@@ -168,8 +168,7 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
     return api.deps.state.access().authenticate({.user = name, .certificate = reference});
   };
   if (user_of_uri(api, peer) == nullptr && !by_name().ok() && !api.gate.is_certainly_off()) {
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
   }
   if (const UserRecord* user = user_of_uri(api, peer)) {
@@ -233,16 +232,14 @@ rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& ide
   if (!hash) co_return hash.error();
   identity.knows_password = kind_of_token(token.view()) == TokenKind::kFull;
   if (find_token(api, *hash, identity).ok()) co_return Status::success();
-  auto catching_up = api.gate.catch_up();
-  const Status current = co_await kj::mv(catching_up);
+  const Status current = co_await api.gate.catch_up();
   const Status found = find_token(api, *hash, identity);
   co_return found.ok() || current.ok() ? found : current;
 }
 
 // See ProtocolProfile::ignores_invalid_token.
 rpc::Task<Status> by_optional_token(Context& api, const Secret& token, LoginIdentity& identity) {
-  auto finding = by_token(api, token, identity);
-  const Status status = co_await std::move(finding);
+  const Status status = co_await by_token(api, token, identity);
   if (status.ok() || !is_refusal(status.error()) || api.gate.enabled()) co_return status;
   identity = {};
   co_return Status::success();
@@ -254,8 +251,7 @@ rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, Token
   const Instant deadline = api.deps.clock.now() + kTokenCommitTimeout;
   WriteWindow::Permit permit(api.scheduler.window(),
                              {.bytes = kTokenCommitBytes, .sender = identity.user});
-  auto waiting = api.scheduler.await_grant(permit, deadline);
-  const Status granted = co_await std::move(waiting);
+  const Status granted = co_await api.scheduler.await_grant(permit, deadline);
   if (!granted.ok()) co_return Status::success();
   LoginIdentity next{.user = identity.user,
                      .knows_password = identity.knows_password,
@@ -275,8 +271,8 @@ rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, Token
     command.getAddToken().setNewPasswordHash(to_data(hash));
     command.getAddToken().setPasswordSetAt(identity.password_set_at.value());
   }
-  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
-  const AuthCommitted committed = co_await std::move(committing);
+  const AuthCommitted committed =
+      co_await commit_auth(api, command.asReader(), *caller->origin, deadline);
   permit.finish();
   if (committed.status.ok()) {
     permit.measure();
@@ -328,8 +324,7 @@ rpc::Task<Status> match_password(Context& api, const ApiConnection& connection,
 rpc::Task<Status> match_jwt(Context& api, const ApiConnection& connection,
                             LoginCredentials& credentials, Status barrier,
                             LoginIdentity& identity) {
-  auto verifying = api.issuers->verify(Secret(credentials.secret.view()));
-  Result<JwtVerdict> verdict = co_await std::move(verifying);
+  Result<JwtVerdict> verdict = co_await api.issuers->verify(Secret(credentials.secret.view()));
   if (!verdict) co_return verdict.error();
   const UserRecord* user = api.deps.state.access().user(credentials.user);
   const bool is_bound = user != nullptr && user->identities.contains(verdict->identity);
@@ -352,15 +347,13 @@ rpc::Task<Status> match_jwt(Context& api, const ApiConnection& connection,
       (is_token && (user == nullptr || user->password_hash.empty()))) {
     co_return refusal;
   }
-  auto matching = match_password(api, connection, credentials, refusal, identity);
-  co_return co_await std::move(matching);
+  co_return co_await match_password(api, connection, credentials, refusal, identity);
 }
 
 rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
                               LoginCredentials& credentials, LoginIdentity& identity) {
   if (api.gate.is_certainly_off()) co_return Status::success();
-  auto catching_up = api.gate.catch_up();
-  const Status current = co_await kj::mv(catching_up);
+  const Status current = co_await api.gate.catch_up();
   if (!current.ok() && current.error().code != ErrorCode::kNoQuorum) co_return current;
   const bool can_issue_token = current.ok() && api.gate.enabled();
   if (connection.peer.profile.password_only_gets_token && !can_issue_token) co_return current;
@@ -381,8 +374,7 @@ rpc::Task<Status> by_default(Context& api, const std::string& user, Status other
     return api.gate.check_login({.user = user, .by_default = true}).ok();
   };
   if (!is_usable() && !api.gate.is_certainly_off()) {
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     if (!current.ok() && api.gate.enabled()) co_return current;
   }
   if (!is_usable()) co_return otherwise;
@@ -504,22 +496,19 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   const std::uint64_t number = ++connection.logins_begun;
   if (credentials.kind != schema::Credentials::NONE && api.gate.shuts_out(*connection.caller)) {
     // This member may only be behind. Otherwise the client stays anonymous, for health checks.
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     if (!current.ok()) co_return current;
     if (!api.gate.enabled()) credentials = {};
   }
   LoginIdentity identity;
   std::string_view how;
-  auto identifying = identify_client(connection, credentials, identity, how);
-  Status status = co_await std::move(identifying);
+  Status status = co_await identify_client(connection, credentials, identity, how);
   const bool lacks_login = status.ok() ? identity.user.empty()
                                        : status.error().cause == ErrorCause::kCertificateOfNoUser;
   // It gets no default user, because ZooKeeper's ACLs would still grant rights to its subject.
   const bool is_revoked = !status.ok() && status.error().cause == ErrorCause::kCertificateRevoked;
   if (lacks_login && !connection.peer.default_user.empty()) {
-    auto defaulting = by_default(api, connection.peer.default_user, status, identity);
-    status = co_await std::move(defaulting);
+    status = co_await by_default(api, connection.peer.default_user, status, identity);
   }
   const auto certificate =
       how == kByCertificate && !identity.by_default ? connection.peer.certificate : nullptr;
@@ -535,8 +524,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
     connection.slot = slot = std::move(*taken);
   }
   if (status.ok() && identity.needs_token) {
-    auto adding = add_token(api, connection, credentials.token_kind, identity);
-    status = co_await std::move(adding);
+    status = co_await add_token(api, connection, credentials.token_kind, identity);
   }
   // A valid token continues a login that is already recorded.
   const bool is_new = !identity.user.empty() && !identity.awaits_user && !identity.by_default &&

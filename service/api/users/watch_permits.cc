@@ -86,8 +86,7 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
   const CallRule rule = opens ? kWatchRule : kShareRule;
   std::optional<Status> admitted = api.gate.admit(*caller, rule);
   if (!admitted) {
-    auto admitting = api.gate.admit_after_barrier(caller, rule, api.deadline(0));
-    admitted = co_await std::move(admitting);
+    admitted = co_await api.gate.admit_after_barrier(caller, rule, api.deadline(0));
   }
   if (!admitted->ok()) {
     api.activity->count_refused(caller, 1);

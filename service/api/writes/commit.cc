@@ -97,12 +97,11 @@ rpc::Task<Status> estimate(Context& api, const WriteRequest& request, WriteSpan 
                            Instant deadline, std::size_t& records) {
   StoredReads reads(api.deps.state, {});
   reads.add(request.plan(), {entry.front(), entry.back() + 1});
-  auto estimating = api.scheduler.estimate(request.sender(), deadline, [&] {
+  const Status status = co_await api.scheduler.estimate(request.sender(), deadline, [&] {
     Scheduler::Slice slice = reads.advance(api.scheduler.timer());
     if (reads.cost() >= kBulkRecords) slice.bytes = 0;  // the queue of bulk entries paces those
     return slice;
   });
-  const Status status = co_await std::move(estimating);
   records = reads.cost();
   co_return status;
 }
@@ -112,12 +111,11 @@ rpc::Task<Status> estimate(Context& api, const WriteRequest& request, WriteSpan 
 rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
                           const ValidatedWrites& validated, Committing& committing,
                           Instant deadline) {
-  auto ordering = api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
-  const auto in_order = co_await std::move(ordering);
+  const auto in_order =
+      co_await api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
   if (!in_order) co_return in_order.error();
   if (api.space.status().deletes_wait && std::ranges::any_of(validated.valid, only_deletes)) {
-    auto waiting = api.finisher.wait_for_room(deadline);
-    const Status room = co_await std::move(waiting);
+    const Status room = co_await api.finisher.wait_for_room(deadline);
     if (!room.ok()) co_return room;
   }
   const std::vector<WriteSpan> entries = to_entries(request, validated.valid);
@@ -131,8 +129,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
   for (std::size_t i = 0; i < entries.size(); ++i) {
     std::size_t records = 0;
     if (request.is_bulk || std::ranges::any_of(entries[i], &WritePlan::may_be_bulk)) {
-      auto estimating = estimate(api, request, entries[i], deadline, records);
-      const Status estimated = co_await std::move(estimating);
+      const Status estimated = co_await estimate(api, request, entries[i], deadline, records);
       if (!estimated.ok()) co_return estimated;
     }
     const bool needs_room = records >= DeleteFinisher::kManyKeys &&
@@ -174,8 +171,7 @@ rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteR
   CommandResults results;
   Committing committing;
   request.timer().enter(Stage::kQueued);
-  auto proposing = propose(api, *flow, request, validated, committing, deadline);
-  const Status proposed = co_await std::move(proposing);
+  const Status proposed = co_await propose(api, *flow, request, validated, committing, deadline);
   request.timer().enter(Stage::kCommitting);
   std::optional<Error> failure;
   if (!proposed.ok()) failure = proposed.error();
@@ -210,8 +206,7 @@ kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, Writ
 rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, const WritePlan& write,
                                 WriteResult& result, Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
-    auto committing = api.finisher.commit_batch(*removal, deadline);
-    auto next = co_await kj::mv(committing);
+    auto next = co_await api.finisher.commit_batch(*removal, deadline);
     if (!next) co_return with_unknown_outcome(next.error());
     result = std::move(next->writes.at(0));
     const auto* error = std::get_if<Error>(&result.value);
@@ -222,8 +217,7 @@ rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, const Write
     auto command = to_command(api, request, std::array{&write}, 0);
     request.tag = tag;
     if (!command) co_return with_unknown_outcome(command.error());
-    auto asking = api.deps.applier.commit(std::move(*command), deadline);
-    next = co_await kj::mv(asking);
+    next = co_await api.deps.applier.commit(std::move(*command), deadline);
     if (!next) co_return with_unknown_outcome(next.error());
     result = std::move(next->writes.at(0));
   }

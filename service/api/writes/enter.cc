@@ -29,12 +29,11 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   for (const WritePlan& write : request.plan().writes()) {
     if (write.form.ok() && write.reads_values) ++with_values;
   }
-  auto estimating = api.scheduler.estimate(request.sender(), deadline, [&] {
+  const Status estimated = co_await api.scheduler.estimate(request.sender(), deadline, [&] {
     Scheduler::Slice slice = reads.advance(api.scheduler.timer());
     slice.bytes = 0;  // the window paces those
     return slice;
   });
-  const Status estimated = co_await std::move(estimating);
   if (!estimated.ok()) co_return estimated.error();
   request.is_bulk = reads.cost() >= cost_max;
   if (reads.cost() < DeleteFinisher::kManyKeys) request.small_at = api.deps.node.applied();
@@ -75,14 +74,12 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
   std::size_t result_bytes = 0;
   if (!request.plan().reads().empty() ||
       std::ranges::any_of(request.plan().writes(), &WritePlan::may_be_bulk)) {
-    auto estimating = estimate_results(api, request, deadline);
-    const auto estimated = co_await std::move(estimating);
+    const auto estimated = co_await estimate_results(api, request, deadline);
     if (!estimated) co_return estimated.error();
     result_bytes = *estimated;
   }
   if (result_bytes > Scheduler::kSmallBytes) {
-    auto waiting = api.scheduler.await_room(flow, deadline);
-    const Status room = co_await std::move(waiting);
+    const Status room = co_await api.scheduler.await_room(flow, deadline);
     if (!room.ok()) co_return room;
   }
   if (request.is_bulk && result_bytes > 0) {
@@ -95,8 +92,7 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
                                            .is_bulk = request.is_bulk,
                                            .sender = request.sender()});
   if (entered.permit->granted()) co_return Status::success();
-  auto waiting = api.scheduler.await_grant(*entered.permit, deadline);
-  co_return co_await std::move(waiting);
+  co_return co_await api.scheduler.await_grant(*entered.permit, deadline);
 }
 
 }  // namespace coord::service

@@ -36,8 +36,8 @@ class OwnResults {
   rpc::Task<Status> complete(schema::Kv::WriteResults::Builder out, Instant deadline) {
     const auto logged = out.disownLogged();
     const auto positions = logged.getReader().getPositions();
-    auto applying = api_.deps.applier.applied(Index(logged.getReader().getIndex()), deadline);
-    const Status applied = co_await kj::mv(applying);
+    const Status applied =
+        co_await api_.deps.applier.applied(Index(logged.getReader().getIndex()), deadline);
     // Fewer: this member lags, or has installed a snapshot.
     if (results_.size() != positions.size()) {
       out.disownResults();
@@ -70,8 +70,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   schema::Forward::Client leader = bulk_leader(api);
   request.timer().enter(Stage::kForwarded);
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
-  auto ordering = api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
-  auto in_order = co_await std::move(ordering);
+  auto in_order = co_await api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
   if (!in_order) co_return in_order.error();
   const capnp::MessageSize size = request.size() + caller->origin->totalSize();
   WriteRelay::Outgoing outgoing{.deadline = deadline,
@@ -108,8 +107,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   sent.reset();
   in_order->reset();
   if (own && request.call().getResults().hasLogged()) {
-    auto completing = own->complete(request.call().getResults(), deadline);
-    co_return co_await std::move(completing);
+    co_return co_await own->complete(request.call().getResults(), deadline);
   }
   if (outgoing.bytes > kPacedWriteBytes) {
     const Instant now = api.deps.clock.now();

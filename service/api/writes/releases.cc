@@ -36,11 +36,10 @@ struct HoldSearch {
 
   rpc::Task<void> run() {
     auto next = unmatched.begin();
-    auto searching = api.scheduler.estimate(caller.author, api.deadline(0), [&] {
+    static_cast<void>(co_await api.scheduler.estimate(caller.author, api.deadline(0), [&] {
       if (would_run(**next) && search(**next)) *next = nullptr;
       return Scheduler::Slice{.done = ++next == unmatched.end(), .records = 1};
-    });
-    static_cast<void>(co_await std::move(searching));
+    }));
     passes += std::erase(unmatched, nullptr);
   }
 
@@ -188,8 +187,7 @@ rpc::Task<bool> admit_release(Context& api, const CallPlan& plan, CallerPtr call
   co_await search.run();
   if (!search.unmatched.empty()) {
     // This member may not have applied the grants yet.
-    auto barrier = api.barrier.wait(api.deps.clock.now() + seconds(1));
-    const Status current = co_await std::move(barrier);
+    const Status current = co_await api.barrier.wait(api.deps.clock.now() + seconds(1));
     search.is_in_doubt = !current.ok();
     if (current.ok()) co_await search.run();
   }

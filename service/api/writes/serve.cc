@@ -21,8 +21,7 @@ rpc::Task<Status> refuse_all(Context& api, WriteRequest& request,
                              const ValidatedWrites& validated) {
   if (std::ranges::any_of(validated.refused, is_refusal, &ValidatedWrites::Refused::error)) {
     const Term term = api.deps.node.term();
-    auto catching_up = api.gate.catch_up();
-    const Status current = co_await kj::mv(catching_up);
+    const Status current = co_await api.gate.catch_up();
     if (api.deps.node.term() != term || !api.leader.is_local()) co_return api.not_leader();
     if (!current.ok()) co_return current;
   }
@@ -33,28 +32,25 @@ rpc::Task<Status> refuse_all(Context& api, WriteRequest& request,
 rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {
   if (Status planned = request.begin_attempt(api); !planned.ok()) co_return planned;
   if (validation_reads_keys(api) || api.validating.locked()) {
-    auto ordering = api.scheduler.lock(api.validating, ErrorCause::kDisk, deadline);
-    const auto guard = co_await std::move(ordering);
+    const auto guard = co_await api.scheduler.lock(api.validating, ErrorCause::kDisk, deadline);
     if (!guard) co_return guard.error();
     co_await fetch_for_validation(api, request.plan());
   }
   Result<ValidatedWrites> validated = validate_writes(api, request);
   if (!validated) co_return validated.error();
   if (validated->valid.empty()) {
-    auto refusing = refuse_all(api, request, *validated);
-    co_return co_await std::move(refusing);
+    co_return co_await refuse_all(api, request, *validated);
   }
   if (auto refusal = api.deps.disk.write_refusal()) co_return std::move(*refusal);
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
-  auto committing = commit_writes(api, flow, request, *validated, deadline);
-  auto applied = co_await kj::mv(committing);
+  auto applied = co_await commit_writes(api, flow, request, *validated, deadline);
   if (!applied) co_return applied.error();
   if (applied->failure) co_return *applied->failure;
   std::vector<WriteResult>& results = applied->writes;
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (!std::holds_alternative<Unfinished>(results[i].value)) continue;
-    auto finishing = finish_delete(api, request, *validated->valid[i], results[i], deadline);
-    Status status = co_await std::move(finishing);
+    Status status =
+        co_await finish_delete(api, request, *validated->valid[i], results[i], deadline);
     if (!status.ok()) co_return status;
   }
   std::size_t bytes = 0;
@@ -92,8 +88,7 @@ rpc::Task<void> serve_forwarded(Context& api, WriteCall call, CallerPtr caller) 
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   // Waiting here keeps the order of a new cluster's first writes, which retries would not.
   if (!api.leader.is_open() && api.leader.is_local()) {
-    auto opening = api.leader.reachable(deadline);
-    static_cast<void>(co_await kj::mv(opening));
+    static_cast<void>(co_await api.leader.reachable(deadline));
   }
   if (!api.leader.serves()) co_return refuse(api, call, api.not_leader());
   const auto params = call.getParams();
@@ -101,8 +96,7 @@ rpc::Task<void> serve_forwarded(Context& api, WriteCall call, CallerPtr caller) 
   WriteRequest request(call, params.getOrigin(), timer);
   request.is_bulk = params.getBulk();
   request.tag = params.getTag();
-  auto writing = write_locally(api, nullptr, request, deadline);
-  const Status status = co_await std::move(writing);
+  const Status status = co_await write_locally(api, nullptr, request, deadline);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
@@ -119,8 +113,7 @@ rpc::Task<Status> wait_at_gate(ApiConnection& connection, WriteRequest& request,
     if (!releases) co_return status;
   }
   const Instant deadline = api.deadline(request.call().getParams().getDeadlineMs());
-  auto admitting = api.gate.admit_after_barrier(caller, rule, deadline);
-  status = co_await std::move(admitting);
+  status = co_await api.gate.admit_after_barrier(caller, rule, deadline);
   at_gate = co_await kj::mv(turn);
   co_return status;
 }
@@ -137,8 +130,7 @@ rpc::Task<void> serve_client(ApiConnection& connection, WriteCall call, CallRule
   Status status = admitted.value_or(Status::success());
   if (status.ok() ? !admitted || connection.admission.locked()
                   : status.error().cause == ErrorCause::kRate) {
-    auto waiting = wait_at_gate(connection, request, caller, rule, status, at_gate);
-    status = co_await std::move(waiting);
+    status = co_await wait_at_gate(connection, request, caller, rule, status, at_gate);
   }
   if (!status.ok()) {
     api.activity->count_refused(caller, rule.operations);
@@ -161,8 +153,7 @@ rpc::Task<void> serve_client(ApiConnection& connection, WriteCall call, CallRule
   if (!in_order) co_return fail(in_order.error());
   Entered entered;
   entered.until_begun = std::move(*in_order);
-  auto entering = enter_window(api, flow, request, deadline, entered);
-  status = co_await std::move(entering);
+  status = co_await enter_window(api, flow, request, deadline, entered);
   if (!status.ok()) co_return fail(status.error());
 
   timer.enter(Stage::kFindingLeader);
@@ -175,8 +166,7 @@ rpc::Task<void> serve_client(ApiConnection& connection, WriteCall call, CallRule
   entered.until_begun.reset();
   status = co_await std::move(attempt);
   if (!status.ok()) {
-    auto retrying = api.forwarder.retry(job, status);
-    status = co_await std::move(retrying);
+    status = co_await api.forwarder.retry(job, status);
   } else if (has_committed(call)) {
     entered.permit->measure();
   }

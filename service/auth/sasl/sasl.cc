@@ -132,8 +132,7 @@ rpc::Task<SaslStep> Sasl::step(std::shared_ptr<SaslExchange> exchange,
     exchange->has_ended = next->is_last || !next->status.ok();
     if (exchange->has_ended) exchange->mechanism.reset();
   };
-  auto running = jobs_.run(std::move(job), bytes);
-  co_await kj::mv(running);
+  co_await jobs_.run(std::move(job), bytes);
   co_return std::move(*next);
 }
 
@@ -141,8 +140,7 @@ rpc::Task<void> Sasl::follow_files() {
   const auto found = std::make_shared<std::string>();
   while (true) {
     co_await deps_.clock.timer.afterDelay(1 * kj::SECONDS);
-    auto reading = jobs_.run([files = files_, found] { *found = files->read(); }, 0);
-    co_await kj::mv(reading);
+    co_await jobs_.run([files = files_, found] { *found = files->read(); }, 0);
     if (std::exchange(failure_, *found) != *found && !failure_.empty()) {
       deps_.warn(failure_ + "; its previous contents stay in use");
     }

@@ -314,8 +314,7 @@ rpc::Task<void> Http2Session::write_output() {
       all_answered_ = false;
       co_await output_ready_.wait();
       if (!all_answered_) {
-        auto others_done = kj::evalLast([] {});
-        co_await kj::mv(others_done);
+        co_await kj::evalLast([] {});
       }
     }
     if (!collect_output()) co_return;

@@ -76,12 +76,12 @@ void fill_rules(const std::string& role, const KeyRange& range, KeyRights rights
 
 rpc::Task<CallStatus> revoke_root_from_all(Call& call, pb::Done& response) {
   std::vector<std::string> members;
-  auto listing = for_each_user(call, *response.mutable_header(), [&members](auto user) {
-    for (const auto role : user.getRoles()) {
-      if (view(role) == kAdminRole) members.emplace_back(view(user.getName()));
-    }
-  });
-  CallStatus status = co_await std::move(listing);
+  CallStatus status =
+      co_await for_each_user(call, *response.mutable_header(), [&members](auto user) {
+        for (const auto role : user.getRoles()) {
+          if (view(role) == kAdminRole) members.emplace_back(view(user.getName()));
+        }
+      });
   for (std::size_t i = 0; status.ok() && i < members.size(); ++i) {
     auto change = new_change(call);
     auto grant = change.getChange().initRevokeRole();

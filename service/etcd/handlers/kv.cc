@@ -20,10 +20,9 @@ constexpr milliseconds kBulkWorkTimeout = seconds(60);
 rpc::Task<CallStatus> put_key(Call& call, const pb::PutRequest& request,
                               pb::PutResponse& response) {
   if (CallStatus status = check(request); !status.ok()) co_return status;
-  auto writing = call.login->batcher().write(
+  const auto answer = co_await call.login->batcher().write(
       weight_of(request), call.deadline,
       [&request](schema::Write::Builder out) { convert(request, out.initPut()); });
-  const auto answer = co_await kj::mv(writing);
   if (answer.error) co_return to_status(*answer.error);
   convert(answer, *response.mutable_header());
   convert(answer.result.getPut(), response);
@@ -52,9 +51,8 @@ rpc::Task<CallStatus> delete_keys(Call& call, const pb::DeleteRequest& request,
   if (!deadline && weight.has_range) {
     deadline = call.shared.now() + kBulkWorkTimeout;
   }
-  auto writing = call.login->batcher().write(
+  const auto answer = co_await call.login->batcher().write(
       weight, deadline, [&request](schema::Write::Builder out) { fill_delete(request, out); });
-  const auto answer = co_await kj::mv(writing);
   if (answer.error) co_return status_of_write(*answer.error, weight, call.shared.options.limits);
   convert(answer, *response.mutable_header());
   convert(delete_result(answer.result), response);

@@ -58,12 +58,11 @@ void fill_lease_header(const Call& call, std::uint64_t revision, pb::Header& hea
 rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
   if (request.id() == 0) co_return kLeaseNotFound;
   const Instant deadline = call.deadline.value_or(call.shared.now() + kRevokeTimeout);
-  auto writing =
-      call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
-                                  [&request](schema::Write::Builder write) {
-                                    write.setLeaseRevoke(static_cast<std::uint64_t>(request.id()));
-                                  });
-  const auto answer = co_await kj::mv(writing);
+  const auto answer = co_await call.login->batcher().write(
+      {.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
+      [&request](schema::Write::Builder write) {
+        write.setLeaseRevoke(static_cast<std::uint64_t>(request.id()));
+      });
   if (answer.error) co_return to_status(*answer.error);
   const auto result = answer.result;
   fill_lease_header(call, result.getRevision(), *response.mutable_header());
@@ -209,8 +208,7 @@ rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
 rpc::Task<CallStatus> renew_queued(Call& call, RenewalQueue& queue, bool urgent) {
   KJ_DEFER(queue.changed.notify());
   queue.emptied.notify();
-  auto renewing = renew_leases(call, std::exchange(queue.ids, {}), urgent);
-  co_return co_await std::move(renewing);
+  co_return co_await renew_leases(call, std::exchange(queue.ids, {}), urgent);
 }
 
 rpc::Task<CallStatus> keep_alive(Call& call) {
@@ -335,9 +333,8 @@ rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
     grant.setTtlMs(static_cast<std::uint64_t>(ttl) * 1000);
     grant.setName("etcd");
   };
-  auto writing =
-      call.login->batcher().write({.request_bytes = kLeaseWriteBytes}, call.deadline, fill);
-  const auto answer = co_await kj::mv(writing);
+  const auto answer = co_await call.login->batcher().write({.request_bytes = kLeaseWriteBytes},
+                                                           call.deadline, fill);
   if (answer.error) co_return to_status(*answer.error);
   const auto result = answer.result;
   response.set_id(static_cast<std::int64_t>(result.getLeaseGrant().getId()));

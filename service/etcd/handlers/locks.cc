@@ -36,11 +36,11 @@ rpc::Task<CallStatus> release_lock(Call& call, const pb::UnlockRequest& request,
                                    pb::Done& response) {
   const std::string& key = request.key();
   if (key.empty()) co_return kEmptyKey;
-  auto writing = call.login->batcher().write({.request_bytes = kOperationBytes + key.size()},
-                                             call.deadline, [&key](schema::Write::Builder out) {
-                                               convert(Keys{key, {}}, out.initDelete().initRange());
-                                             });
-  const auto answer = co_await kj::mv(writing);
+  const auto answer =
+      co_await call.login->batcher().write({.request_bytes = kOperationBytes + key.size()},
+                                           call.deadline, [&key](schema::Write::Builder out) {
+                                             convert(Keys{key, {}}, out.initDelete().initRange());
+                                           });
   if (answer.error) co_return to_status(*answer.error);
   convert(answer, *response.mutable_header());
   co_return CallStatus();

@@ -163,8 +163,7 @@ class QueueEntry final {
       fill_entering(contender, lease, out.initTxn());
     };
     for (int attempt = 1;;) {
-      auto writing = login_->batcher().write(weight, std::nullopt, std::cref(fill));
-      const auto answer = co_await kj::mv(writing);
+      const auto answer = co_await login_->batcher().write(weight, std::nullopt, std::cref(fill));
       if (!answer.error) {
         convert(answer, header);
         const auto txn = answer.result.getTxn();

@@ -225,8 +225,7 @@ rpc::Task<CallStatus> identify_new_member(Call& call, const std::string& address
     return reply.hasFailure() ? Status(decode(reply.getFailure())) : Status();
   });
   auto late = call.shared.timer().afterDelay(to_kj(wait_limit(call, kProbeWait)));
-  auto first = probing.exclusiveJoin(late.then([] { return Status(); }));
-  const Status probed = co_await kj::mv(first);
+  const Status probed = co_await probing.exclusiveJoin(late.then([] { return Status(); }));
   if (!probed.ok() && probed.error().code != ErrorCode::kUnreachable) {
     co_return to_status(probed.error());
   }

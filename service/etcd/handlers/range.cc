@@ -49,10 +49,9 @@ bool move_page(Selector<KeyValue>& selected, const pb::RangeRequest& request,
 rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeRequest& request,
                                                   pb::RangeResponse& response) {
   const PageQuery query = query_of(request);
-  auto reading =
-      call.login->batcher().read(freshness_of(request), call.deadline,
-                                 [&query](schema::Read::Builder out) { convert(query, out); });
-  const auto answer = co_await kj::mv(reading);
+  const auto answer = co_await call.login->batcher().read(
+      freshness_of(request), call.deadline,
+      [&query](schema::Read::Builder out) { convert(query, out); });
   if (const auto& error = answer.error) {
     const bool crowded_out =
         error->code == ErrorCode::kOverloaded && error->retry_after.count() == 0;
@@ -82,8 +81,8 @@ rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
     if (status) co_return std::move(*status);
   }
   std::vector<std::string> parts;
-  auto reading = read_whole_range(call, request, response, sends ? &parts : nullptr);
-  const CallStatus status = co_await std::move(reading);
+  const CallStatus status =
+      co_await read_whole_range(call, request, response, sends ? &parts : nullptr);
   if (status.ok() && sends) call.send_joined(std::move(parts), response);
   co_return status;
 }

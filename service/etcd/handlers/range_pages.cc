@@ -149,8 +149,7 @@ rpc::Task<CallStatus> Pages::next(std::size_t keys_max, const ItemSink* sink) {
   PageQuery query = query_;
   query.cursor = cursor;
   ReadReply reply;
-  auto reading = snapshot_.read(std::span(&query, 1), reply, sink);
-  const CallStatus status = co_await std::move(reading);
+  const CallStatus status = co_await snapshot_.read(std::span(&query, 1), reply, sink);
   if (!status.ok()) co_return status;
   if (!reply[0].ok()) co_return snapshot_.status_of(query, reply[0].error());
   page_ = std::move(*reply[0]);

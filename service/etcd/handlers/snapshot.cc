@@ -96,8 +96,7 @@ rpc::Task<CallStatus> save_snapshot(Call& call) {
   pb::SnapshotResponse last;
   const Version& version = call.shared.options.version;
   if (version.has_new_fields) last.set_version(std::string(version.cluster));
-  auto sending = send_database(call, opened.getSnapshot(), last);
-  const CallStatus status = co_await std::move(sending);
+  const CallStatus status = co_await send_database(call, opened.getSnapshot(), last);
   if (!status.ok()) co_return status;
   // Before the last message, because the client then disconnects. The file is good even if this
   // fails.

@@ -180,13 +180,12 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
   if (is_read_only(request)) co_return co_await read_txn(call, request, response, delivery);
   Weight weight;
   add_weight(request, weight);
-  auto writing =
-      call.login->batcher().write(weight, call.deadline, [&request](schema::Write::Builder out) {
-        auto txn = out.initTxn();
-        txn.setComparesFirst(true);
-        fill_txn(request, txn);
-      });
-  const auto answer = co_await kj::mv(writing);
+  const auto answer = co_await call.login->batcher().write(weight, call.deadline,
+                                                           [&request](schema::Write::Builder out) {
+                                                             auto txn = out.initTxn();
+                                                             txn.setComparesFirst(true);
+                                                             fill_txn(request, txn);
+                                                           });
   if (answer.error) co_return status_of_write(*answer.error, weight, call.shared.options.limits);
   convert(answer, *response.mutable_header());
   TxnResults(answer.result).add(answer.result.getTxn(), response);
@@ -206,8 +205,7 @@ bool is_release(const Call& call, const pb::TxnRequest& txn) {
 rpc::Task<CallStatus> admit_txn(Call& call, const pb::TxnRequest& request,
                                 pb::TxnResponse& response, Delivery delivery) {
   if (!call.logins.find(call.token) && !is_release(call, request)) {
-    auto logging_in = call.logins.log_in(call.token);
-    const auto login = co_await kj::mv(logging_in);
+    const auto login = co_await call.logins.log_in(call.token);
     if (!login) co_return to_status(login.error());
   }
   co_return co_await answer_txn(call, request, response, delivery);

@@ -170,8 +170,7 @@ rpc::Task<void> WatchStream::ask_service(std::vector<Create*> creates) {
     fill_watch_request(creates[i]->request, requests[i]);
     requests[i].setNumber(creates[i]->number);
   }
-  auto opening = shared_->open(requests.asReader(), header);
-  auto replies = co_await std::move(opening);
+  auto replies = co_await shared_->open(requests.asReader(), header);
   output_.set_member(header.asReader());
   for (std::size_t i = 0; i < creates.size(); ++i) {
     creates[i]->reply = std::move(replies[i]);
@@ -185,9 +184,7 @@ rpc::Task<CallStatus> WatchStream::answer_requests() {
       co_await changed_.wait();
       continue;
     }
-    auto answering =
-        std::visit([this](auto& request) { return answer(request); }, requests_.front());
-    co_await std::move(answering);
+    co_await std::visit([this](auto& request) { return answer(request); }, requests_.front());
     requests_.pop_front();
     // Not sooner, or the reader would pass the requests on one by one.
     if (requests_.size() <= kWatchRequestsMax / 2 && request_bytes_ <= kWatchRequestBytesMax / 2) {
@@ -202,11 +199,9 @@ rpc::Task<void> WatchStream::answer(Create& create) {
   if (create.asking) co_await std::move(*create.asking);
   const Instant give_up = call_.shared.now() + kBusyTimeout;
   while (create.revision && !create.reply.ok()) {
-    auto waiting = await_admission(call_, create.reply.error(), give_up);
-    const bool again = co_await std::move(waiting);
+    const bool again = co_await await_admission(call_, create.reply.error(), give_up);
     if (!again) break;
-    auto asking = ask_service({&create});
-    co_await std::move(asking);
+    co_await ask_service({&create});
   }
   request_bytes_ -= create.bytes;
   co_await call_.drained();

@@ -404,8 +404,7 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
   // A continued wait keeps its body, which must not take memory from other clients for that long.
   const bool is_small = exchange.body.size() <= frontend::MemoryBudget::kUncountedBytes;
   if (keep_place && wait >= kRepeatedWaitMin && is_small && !(claim.run && claim.run->id.empty())) {
-    auto checking = exchange.shared.endpoint.is_queued(call.write().asReader());
-    const bool is_queued = co_await kj::mv(checking);
+    const bool is_queued = co_await exchange.shared.endpoint.is_queued(call.write().asReader());
     if (is_queued) {
       Response response = co_await continue_wait(exchange, claim, wait);
       // Otherwise the write is refused too, and does not reveal that the session is queued.

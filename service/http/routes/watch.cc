@@ -155,8 +155,7 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
   frontend::WatchReader reader(
       [&encoder](schema::WatchBatch::Reader batch) { encoder->add(batch); },
       [&exchange](std::size_t bytes) { exchange.connection.set_pending(bytes); });
-  auto opening = reader.open(exchange.shared.endpoint, kj::mv(call));
-  const auto reply = co_await kj::mv(opening);
+  const auto reply = co_await reader.open(exchange.shared.endpoint, kj::mv(call));
   if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));
   options.after = reply.getStartRevision() - 1;
   encoder.emplace(options, exchange.shared.events);

@@ -85,12 +85,10 @@ class Applicant::Impl {
     for (;;) {
       const Status settings = reread();
       if (settings.ok()) {
-        auto asking = ask_members();
-        co_await std::move(asking);
+        co_await ask_members();
       }
       if (!erasable.ok() || !data_->check_unchanged(stamp_).ok()) {
-        auto waiting = await_whole_directory();
-        co_return co_await std::move(waiting);
+        co_return co_await await_whole_directory();
       }
       // Only now: a restart would take a directory that was moved away for a blank one.
       if (!settings.ok()) co_return settings;
@@ -100,15 +98,13 @@ class Applicant::Impl {
       const ApplicantStep step = next_step(facts_);
       offers_ = step.kind == Kind::kOffer || step.kind == Kind::kFound;
       if (step.kind == Kind::kFound || step.kind == Kind::kJoin) {
-        auto taking = take_place(step);
-        const Status taken = co_await std::move(taking);
+        const Status taken = co_await take_place(step);
         const bool has_changed = !taken.ok() && taken.error().code == ErrorCode::kCancelled;
         if (has_changed || !data_->check_in_place().ok()) continue;
         co_return taken;
       }
       if (step.kind == Kind::kPrepare && environment_.now() >= listened_at) {
-        auto preparing = prepare();
-        co_await std::move(preparing);
+        co_await prepare();
         continue;
       }
       problem_.set(environment_.now(), step.text);
@@ -204,8 +200,8 @@ class Applicant::Impl {
       }
       addresses.erase(facts_.file.members.at(config_.name));
     }
-    auto asking = identify_all(tls_->peer_network(), environment_.timer, std::move(addresses));
-    facts_.found = co_await std::move(asking);
+    facts_.found =
+        co_await identify_all(tls_->peer_network(), environment_.timer, std::move(addresses));
   }
 
   // Computes the origin (first_start.h), which covers all that founders must have in common.
@@ -214,13 +210,12 @@ class Applicant::Impl {
     config_.initial_cluster = file.voters();
     std::uint64_t origin = config_.cluster_id().value();
     if (!file.restore_from.empty()) {
-      auto verifying = in_background([this] {
+      const Status verified = co_await in_background([this] {
         const auto path = backup_file();
         const auto id = path.ok() ? parts_.storage.verify_backup(*path) : path.error();
         if (id.ok()) backup_ = *id;
         return id.ok() ? Status() : Status(id.error());
       });
-      const Status verified = co_await kj::mv(verifying);
       if (!verified.ok()) {
         problem_.set(environment_.now(), "restore-from is unusable: " + verified.error().message);
         co_await environment_.timer.afterDelay(to_kj(kBackupRetryDelay));
@@ -257,7 +252,7 @@ class Applicant::Impl {
                    facts_.is_blank ? "" : ", and erasing the old data");
     }
     problem_.set(environment_.now(), "this member prepares its data directory");
-    auto writing = in_background([this, identity, restores]() -> Status {
+    co_return co_await in_background([this, identity, restores]() -> Status {
       if (const Status same = data_->check_unchanged(stamp_); !same.ok()) {
         return make_error(ErrorCode::kCancelled, "{}", same.error().message);
       }
@@ -268,7 +263,6 @@ class Applicant::Impl {
       });
       return status.ok() ? data_->end_rebuild() : status;
     });
-    co_return co_await kj::mv(writing);
   }
 
   // On the worker thread.

@@ -27,8 +27,7 @@ constexpr auto kFirstStartPause = 250 * kj::MILLISECONDS;
 }
 
 rpc::Task<ClusterInfo> ask(Dialer dialer, std::string address) {
-  auto dialling = dial_cluster(dialer, address);
-  const auto connection = co_await std::move(dialling);
+  const auto connection = co_await dial_cluster(dialer, address);
   auto members = co_await connection->services().getCluster().membersRequest().send();
   if (members.hasFailure()) throw_failure(members.getFailure());
   ClusterInfo found;

@@ -93,8 +93,7 @@ rpc::Task<void> LocalMembership::listen() {
 rpc::Task<void> LocalMembership::survey_repeatedly(MemberId peer, std::string address) {
   while (first_start_ && !stopping_) {
     if (first_start_->awaits(peer)) {
-      auto asking = handlers_.survey(peer, address);
-      const Result<raft::Survey> found = co_await std::move(asking);
+      const Result<raft::Survey> found = co_await handlers_.survey(peer, address);
       if (!first_start_) break;
       if (found.ok() && found->refusal && first_start_->heeds(*found)) {
         refused(peer, *found->refusal);
@@ -212,8 +211,7 @@ rpc::Task<Status> LocalMembership::admit(raft::Introduction other) {
                       other.member);
   };
   // The incarnation comes first: another disk is another member, whose id was never removed.
-  auto admission = incarnations_.admit(other.member, other.incarnation);
-  Status admitted = co_await std::move(admission);
+  Status admitted = co_await incarnations_.admit(other.member, other.incarnation);
   if (admitted.ok() && state_.was_removed(other.member)) co_return removed();
   co_return admitted;
 }

@@ -27,8 +27,8 @@ std::string PeerContact::dial_failed(MemberId peer, const raft::DialFailure& fai
 // Until the id is settled, the transport dials nobody, and only surveys show who is in reach.
 rpc::Task<Result<raft::Survey>> PeerContact::survey(MemberId peer, std::string address) {
   const ClusterId origin = deps_.membership.identity().cluster;
-  auto asking = deps_.transport.survey(peer, std::move(address), origin);
-  const Result<raft::Survey> found = co_await std::move(asking);
+  const Result<raft::Survey> found =
+      co_await deps_.transport.survey(peer, std::move(address), origin);
   deps_.health.set_wait_reason(peer, found.ok() ? found->founding.waits_for : std::string());
   if (!deps_.membership.cluster().is_zero()) co_return found;
   raft::DialFailure failure;
@@ -79,12 +79,11 @@ rpc::Task<void> PeerContact::poll_waiting_peers() {
         auto asked = deps_.clock.timer.timeoutAfter(
             to_kj(kPeerPollInterval),
             capability->castAs<schema::Forward>().waitsForRequest().send());
-        auto recorded = asked.then(
+        co_await asked.then(
             [this, voter](capnp::Response<schema::Forward::WaitsForResults>&& answer) {
               deps_.health.set_wait_reason(voter, answer.getReason().cStr());
             },
             [this, voter](kj::Exception&&) { deps_.health.set_wait_reason(voter, {}); });
-        co_await kj::mv(recorded);
       }
     }
   }
@@ -141,8 +140,7 @@ void PeerContact::poll() {
 rpc::Task<void> PeerContact::publish_self() {
   if (deps_.node.leader().is_zero()) co_return;
   publishing_ = true;
-  auto publishing = deps_.api.publish_self(own_record());
-  const Status status = co_await kj::mv(publishing);
+  const Status status = co_await deps_.api.publish_self(own_record());
   if (!status.ok()) {
     spdlog::debug("could not publish this member's addresses: {}", status.error().message);
     co_await deps_.clock.timer.afterDelay(to_kj(kPublishRetryDelay));

@@ -49,11 +49,11 @@ rpc::Task<Result<T>> ask_any(Dialer dialer, std::vector<std::string> addresses, 
   for (const std::string& address : addresses) {
     try {
       auto dialling = dial_cluster(dialer, address);
-      auto dialled = dialer.loop.timer().timeoutAfter(kDialTimeout, std::move(dialling).promise());
-      const auto connection = co_await kj::mv(dialled);
+      const auto connection =
+          co_await dialer.loop.timer().timeoutAfter(kDialTimeout, std::move(dialling).promise());
       auto asking = ask(connection->services().getMembership());
-      auto asked = dialer.loop.timer().timeoutAfter(kAnswerTimeout, std::move(asking).promise());
-      co_return co_await kj::mv(asked);
+      co_return co_await dialer.loop.timer().timeoutAfter(kAnswerTimeout,
+                                                          std::move(asking).promise());
     } catch (const kj::Exception& exception) {
       reasons +=
           fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", address, raft::reason_of(exception));
@@ -438,8 +438,7 @@ namespace {
 // complete.
 rpc::Task<Result<bool>> advance(Dialer dialer, const ServerConfig& config,
                                 const RebuildPlan& plan) {
-  auto asking = ask_any<AllProgress>(dialer, plan.others, ask_progress);
-  const auto progress = co_await std::move(asking);
+  const auto progress = co_await ask_any<AllProgress>(dialer, plan.others, ask_progress);
   if (!progress.ok()) co_return progress.error();
   const auto self =
       std::find_if(progress->begin(), progress->end(),
@@ -450,8 +449,8 @@ rpc::Task<Result<bool>> advance(Dialer dialer, const ServerConfig& config,
   const FillChange promote = [&plan](schema::MemberChange::Builder change) {
     change.setPromote(plan.member.value());
   };
-  auto changing = change_members(dialer, plan.others, must_join ? add_learner(config) : promote);
-  const auto changed = co_await std::move(changing);
+  const auto changed =
+      co_await change_members(dialer, plan.others, must_join ? add_learner(config) : promote);
   if (!changed.ok()) co_return changed.error();
   co_return !must_join;
 }
@@ -460,8 +459,7 @@ rpc::Task<void> finish(Dialer dialer, const ServerConfig& config, DataDirectory&
                        RebuildPlan plan) {
   std::string logged;
   for (;;) {
-    auto advancing = advance(dialer, config, plan);
-    const auto done = co_await std::move(advancing);
+    const auto done = co_await advance(dialer, config, plan);
     if (done.ok() && *done) break;
     const std::string problem =
         done.ok() || done.error().code == ErrorCode::kNotCaughtUp ? "" : done.error().message;

@@ -64,9 +64,8 @@ rpc::Task<Result<Identity>> take_reserved_place(PeerPort port, const ServerConfi
     std::string reasons;
     for (const std::string& peer : config.join_peers) {
       if (peer == config.advertise_peer) continue;
-      auto claiming = raft::claim_place(port.tls.peer_network(), port.timer, peer,
-                                        config.advertise_peer, incarnation);
-      const Result<raft::Place> place = co_await std::move(claiming);
+      const Result<raft::Place> place = co_await raft::claim_place(
+          port.tls.peer_network(), port.timer, peer, config.advertise_peer, incarnation);
       if (place.ok()) {
         identity.cluster = place->cluster;
         identity.member = place->member;

@@ -79,11 +79,9 @@ rpc::Task<void> Roster::run() {
       found_.clear();
     }
     if (deps_.node.confirmed_leader() && deps_.api.leader.is_open()) {
-      auto leading = lead();
-      co_await std::move(leading);
+      co_await lead();
     } else if (now - had_leader_at_ >= kLeaderlessTimeouts * deps_.config.election) {
-      auto looking = look_for_members();
-      co_await std::move(looking);
+      co_await look_for_members();
     } else {
       waiting_.set(now, {});
     }
@@ -103,15 +101,14 @@ rpc::Task<void> Roster::lead() {
     Report& report = reports_.try_emplace(member, Report{deps_.clock.now()}).first->second;
     if (before.peers.at(member).recently_active) report.active_at = deps_.clock.now();
   }
-  auto asking = identify_all(deps_.peer_ports, deps_.clock.timer, addresses_to_ask(facts()));
-  Identifications found = co_await std::move(asking);
+  Identifications found =
+      co_await identify_all(deps_.peer_ports, deps_.clock.timer, addresses_to_ask(facts()));
   for (auto& [member, report] : reports_) {
     if (const PeerReport* peer = deps_.api.peer_table.find(member)) report.list = peer->member_list;
   }
   if (!found.empty()) {
     // An applicant erases its data for a vacancy, so a deposed leader must not report one.
-    auto barrier = deps_.api.read_index(kRosterTimeout).promise();
-    const Result<Index> confirmed = co_await kj::mv(barrier);
+    const Result<Index> confirmed = co_await deps_.api.read_index(kRosterTimeout).promise();
     if (!confirmed.ok()) co_return;
   }
   const raft::CoreStatus core = deps_.node.status();
@@ -132,8 +129,7 @@ rpc::Task<void> Roster::lead() {
   }
   const bool is_new = std::exchange(last_step_, step.text) != step.text;
   if (is_new) spdlog::info("cluster file: {}", step.text);
-  auto taking = take(step);
-  const Status taken = co_await std::move(taking);
+  const Status taken = co_await take(step);
   // A step that is refused is repeated in every round.
   if (deps_.api.gate.enabled() && (is_new || taken.ok())) {
     const std::string what = "cluster file: " + step.text;
@@ -174,9 +170,8 @@ rpc::Task<Status> Roster::take(RosterStep step) {
     wanted.setName(step.name.c_str());
     wanted.setPeerAddress(listed().at(step.name).c_str());
   }
-  auto changing = change_members(deps_.api, change.asReader(), deps_.api.deadline(0),
-                                 ChangeSource::kClusterFile);
-  const auto changed = co_await std::move(changing);
+  const auto changed = co_await change_members(deps_.api, change.asReader(), deps_.api.deadline(0),
+                                               ChangeSource::kClusterFile);
   co_return changed.ok() ? Status() : Status(changed.error());
 }
 
@@ -189,8 +184,8 @@ rpc::Task<void> Roster::look_for_members() {
   for (const auto& [name, address] : listed()) {
     if (name != deps_.config.name) addresses.insert(address);
   }
-  auto asking = identify_all(deps_.peer_ports, deps_.clock.timer, std::move(addresses));
-  Identifications found = co_await std::move(asking);
+  Identifications found =
+      co_await identify_all(deps_.peer_ports, deps_.clock.timer, std::move(addresses));
   RosterFacts now = facts();
   now.found = std::move(found);
   found_.clear();

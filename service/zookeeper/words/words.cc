@@ -85,8 +85,7 @@ rpc::Task<std::string> Words::answer(std::string word, ClientPeer peer) {
   const std::optional<WordSource::Access> access = access_of_word(word);
   if (!access) co_return refuse_word(word, "this word is not supported");
   if (!is_serving()) co_return std::string(kNotServing);
-  auto admitting = admit(peer, word, *access);
-  const Result<bool> is_admin = co_await std::move(admitting);
+  const Result<bool> is_admin = co_await admit(peer, word, *access);
   if (!is_admin) {
     const ErrorCode code = is_admin.error().code;
     if (code == ErrorCode::kUnauthenticated && peer.certificate_name.empty() &&
@@ -108,8 +107,7 @@ rpc::Task<std::string> Words::answer(std::string word, ClientPeer peer) {
   }
   std::string listed;
   if (*is_admin) {
-    auto listing = list(word);
-    listed = co_await std::move(listing);
+    listed = co_await list(word);
   }
   if (word != "stat") co_return listed;
   co_return fmt::format("Zookeeper version: {}\nClients:\n{}\n{}", kClaimedVersion, listed,
@@ -127,24 +125,20 @@ rpc::Task<Result<bool>> Words::admit(const ClientPeer& peer, std::string_view wo
   request.initClient().setName("zookeeper-word");
   // An operator needs the words most when the member is at its limit of connections.
   request.getClient().setAdministrative(true);
-  kj::Promise<capnp::Response<schema::Coord::LoginResults>> logging_in = request.send();
-  const auto login = co_await kj::mv(logging_in);
+  const auto login = co_await request.send();
   if (login.hasFailure()) co_return decode(login.getFailure());
-  auto admitting = source_.admit(peer, word, access);
-  co_return co_await std::move(admitting);
+  co_return co_await source_.admit(peer, word, access);
 }
 
 rpc::Task<std::string> Words::list(std::string_view word) {
   kj::Timer& timer = endpoint_.clock.timer;
-  auto turn = listing_.lock();
-  const rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
+  const rpc::FifoMutex::Guard guard = co_await listing_.lock();
   co_await timer.atTime(next_list_);
   next_list_ = timer.now() + kPauseAfterList;
   if (word == "stat") co_return connections(false);
   if (word == "cons") co_return connections(true) + "\n";
   if (word != "dump") co_return watches(word == "wchp") + "\n";
-  auto dumping = sessions();
-  co_return co_await std::move(dumping);
+  co_return co_await sessions();
 }
 
 // The mean latency is whole, because parsers from before ZooKeeper 3.6 take no fraction.

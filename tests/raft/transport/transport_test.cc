@@ -195,8 +195,7 @@ class Relay {
     KJ_DEFER(--open);
     auto address = co_await loop_.network().parseAddress(target_.c_str());
     auto far = co_await address->connect();
-    auto copying = far->pumpTo(*near).ignoreResult().exclusiveJoin(copy_slowly(*near, *far));
-    co_await kj::mv(copying);
+    co_await far->pumpTo(*near).ignoreResult().exclusiveJoin(copy_slowly(*near, *far));
   }
   rpc::Task<void> copy_slowly(kj::AsyncIoStream& from, kj::AsyncIoStream& to) {
     std::vector<char> buffer(bytes_per_ms_);

@@ -32,8 +32,7 @@ class HandshakeWorkersTest : public testing::Test {
   }
   static Task<void> first_step(Handshake& handshake, std::function<void()> work) {
     co_await handshake.begin();
-    auto step = handshake.run(std::move(work));
-    co_await kj::mv(step);
+    co_await handshake.run(std::move(work));
     handshake.await_client(Handshake::Answered::kYes);
   }
   Task<void> first_step(Handshake& handshake, char name) {

@@ -43,9 +43,8 @@ struct Tenant {
 // Repeats a change until it has been made. Returns nothing if only an earlier attempt made it.
 rpc::Task<std::optional<AuthChanged>> insist(ClientHost& host, op::ChangeAuth change) {
   while (true) {
-    auto changing = answer<Result<AuthChanged>>(
+    const auto changed = co_await answer<Result<AuthChanged>>(
         [&](auto handler) { internal::async(host.engine(), change, std::move(handler)); });
-    const auto changed = co_await kj::mv(changing);
     if (changed.ok()) co_return *changed;
     const ErrorCode code = changed.error().code;
     if (code == ErrorCode::kUserExists || code == ErrorCode::kRoleExists ||
@@ -53,8 +52,7 @@ rpc::Task<std::optional<AuthChanged>> insist(ClientHost& host, op::ChangeAuth ch
       co_return std::nullopt;
     }
     host.simulation().log_event("a change of access failed: {}", changed.error().message);
-    auto thinking = host.think(milliseconds(300));
-    if (!co_await std::move(thinking)) co_await kj::Promise<void>(kj::NEVER_DONE);
+    if (!co_await host.think(milliseconds(300))) co_await kj::Promise<void>(kj::NEVER_DONE);
   }
 }
 
@@ -192,8 +190,7 @@ bool keeps_probing(ClientHost& host, const Tenant& tenant) {
 // One connection. Throws when it breaks or stalls. Logs in with `token`, or else sets it.
 rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant> tenant,
                                  Host member, std::string& token) {
-  auto connecting = host.connect(member);
-  auto connection = co_await kj::mv(connecting);
+  auto connection = co_await host.connect(member);
   auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   if (token.empty()) {
     auto account = request.initCredentials().initPassword();
@@ -202,9 +199,8 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   } else {
     request.initCredentials().setToken(to_text(token));
   }
-  auto logging_in = host.timer().timeoutAfter(
+  const auto login = co_await host.timer().timeoutAfter(
       kProbeTimeout, kj::Promise<capnp::Response<schema::Coord::LoginResults>>(request.send()));
-  const auto login = co_await kj::mv(logging_in);
   if (login.hasFailure()) co_return;
   if (token.empty()) token = login.getLogin().getToken();
 
@@ -229,28 +225,24 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
                          check_probe(host.simulation(), *tenant, sent, served);
                        });
     host.begin(checked.catch_([](kj::Exception&&) {}));
-    auto pausing = host.think(milliseconds(tenant->revoking && !tenant->revoked ? 10 : 200))
-                       .promise()
-                       .exclusiveJoin(connection->on_disconnect().then([] { return false; }));
-    if (!co_await kj::mv(pausing)) break;
+    if (!co_await host.think(milliseconds(tenant->revoking && !tenant->revoked ? 10 : 200))
+             .promise()
+             .exclusiveJoin(connection->on_disconnect().then([] { return false; })))
+      break;
   }
 }
 
 rpc::Task<void> probe_member(ClientHost& host, std::shared_ptr<const Tenant> tenant, Host member) {
   std::string token;
   while (keeps_probing(host, *tenant)) {
-    auto probing =
-        probe_connection(host, tenant, member, token).promise().catch_([](kj::Exception&&) {});
-    co_await kj::mv(probing);
-    auto thinking = host.think(milliseconds(700));
-    (void)co_await std::move(thinking);
+    co_await probe_connection(host, tenant, member, token).promise().catch_([](kj::Exception&&) {});
+    (void)co_await host.think(milliseconds(700));
   }
 }
 
 rpc::Task<void> make_changes(ClientHost& host, std::vector<op::ChangeAuth> changes) {
   for (op::ChangeAuth& change : changes) {
-    auto changing = insist(host, std::move(change));
-    (void)co_await std::move(changing);
+    (void)co_await insist(host, std::move(change));
   }
 }
 
@@ -286,8 +278,7 @@ rpc::Task<void> create_administrator(ClientHost& host) {
 }  // namespace
 
 rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> members) {
-  auto preparing = create_administrator(host);
-  co_await std::move(preparing);
+  co_await create_administrator(host);
   auto enabling = insist(host, {.kind = AuthKind::kEnable});
   Enabling enabled;
   enabled.reply = co_await std::move(enabling);
@@ -297,25 +288,21 @@ rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> member
     const auto tenant = std::make_shared<Tenant>();
     tenant->enabling = enabled;
     tenant->name = fmt::format("tenant{}", number);
-    auto creating = create_tenant(host, tenant->name);
-    co_await std::move(creating);
+    co_await create_tenant(host, tenant->name);
     for (Host member = 1; member <= members(); ++member) {
       host.begin(probe_member(host, tenant, member));
     }
-    auto thinking = host.think(seconds(2));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(seconds(2))) break;
 
     host.simulation().log_event("the access of {} is being revoked", tenant->name);
     tenant->revoking = true;
-    auto revoking = insist(host, draw_revocation(host.rng(), tenant->name));
-    tenant->reply = co_await std::move(revoking);
+    tenant->reply = co_await insist(host, draw_revocation(host.rng(), tenant->name));
     tenant->revoked = host.simulation().now();
     host.simulation().log_event("the access of {} is revoked", tenant->name);
     const std::string marker = host.checker().unique_value();
     tenant->marker = std::stoull(marker);
-    auto marking = answer<Result<PutResult>>(
+    (void)co_await answer<Result<PutResult>>(
         [&](auto handler) { host.client().async_put(kTenantKey, marker, {}, std::move(handler)); });
-    (void)co_await kj::mv(marking);
   }
 }
 

@@ -167,12 +167,10 @@ void Deployment::start_load() {
 
 rpc::Task<void> Deployment::write(ClientHost& host) {
   while (true) {
-    auto thinking = host.think(milliseconds(200));
-    co_await std::move(thinking);
+    co_await host.think(milliseconds(200));
     const std::string key = "k/" + checker_.unique_value();
-    auto answering = answer<Result<PutResult>>(
+    const auto put = co_await answer<Result<PutResult>>(
         [&](auto handler) { host.client().async_put(key, key, {}, std::move(handler)); });
-    const auto put = co_await kj::mv(answering);
     if (!put.ok()) continue;
     ++acknowledged_;
     const auto has_it = [&](const auto& truth) {

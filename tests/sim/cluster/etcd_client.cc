@@ -64,33 +64,28 @@ EtcdClient::EtcdClient(ClientHost& client_host, std::function<Host()> members)
 
 rpc::Task<Status> EtcdClient::call(std::string_view method, const Message& request,
                                    Message& response) {
-  auto attempting = attempt(method, request, response);
-  const GrpcEnd end = co_await std::move(attempting);
-  auto logging_in = log_in_after(end.status.message);
-  (void)co_await std::move(logging_in);
+  const GrpcEnd end = co_await attempt(method, request, response);
+  (void)co_await log_in_after(end.status.message);
   co_return interpret(method, end);
 }
 
 rpc::Task<std::optional<EtcdClient::Stream>> EtcdClient::open(std::string_view method) {
   Stream stream;
   stream.member = current_;
-  auto connecting = connect(stream.member);
-  stream.connection = co_await std::move(connecting);
+  stream.connection = co_await connect(stream.member);
   if (!stream.connection) co_return std::nullopt;
   stream.call = stream.connection->open(method, headers(/*requires_leader=*/true));
   co_return std::move(stream);
 }
 
 rpc::Task<bool> EtcdClient::read(Stream& stream, Message& response, Duration patience) {
-  auto reading = within<bool>(host, patience, stream.call->read(response));
-  const std::optional<bool> received = co_await kj::mv(reading);
+  const std::optional<bool> received =
+      co_await within<bool>(host, patience, stream.call->read(response));
   if (received.value_or(false)) co_return true;
   leave(stream.member);
   if (!received) co_return false;
-  auto finishing = stream.call->finish();
-  const GrpcEnd end = co_await std::move(finishing);
-  auto logging_in = log_in_after(end.status.message);
-  (void)co_await std::move(logging_in);
+  const GrpcEnd end = co_await stream.call->finish();
+  (void)co_await log_in_after(end.status.message);
   if (interpret("a stream", end).ok()) {
     host.simulation().fail("{} ended an etcd client's stream without an error",
                            Member::name(stream.member));
@@ -109,8 +104,7 @@ rpc::Task<bool> EtcdClient::log_in_after(std::string error) {
   pb::TokenResponse response;
   // Each failure moves on to the next member.
   for (Host tries = members_(); tries > 0; --tries) {
-    auto attempting = attempt("/etcdserverpb.Auth/Authenticate", request, response);
-    const GrpcEnd end = co_await std::move(attempting);
+    const GrpcEnd end = co_await attempt("/etcdserverpb.Auth/Authenticate", request, response);
     if (!end.ok()) continue;
     token_ = response.token();
     host.simulation().reached(Situation::kEtcdLoggedIn);
@@ -126,8 +120,8 @@ rpc::Task<EtcdClient::Connection> EtcdClient::connect(Host member) {
         return std::make_shared<service::etcd::GrpcClient>(kj::mv(stream));
       },
       [](kj::Exception&&) { return Connection(); });
-  auto connecting = within(host, kConnectTimeout, kj::mv(dialling));
-  const std::optional<Connection> connected = co_await kj::mv(connecting);
+  const std::optional<Connection> connected =
+      co_await within(host, kConnectTimeout, kj::mv(dialling));
   connections_[member] = connected.value_or(nullptr);
   if (!connections_[member]) leave(member);
   co_return connections_[member];
@@ -137,16 +131,14 @@ rpc::Task<GrpcEnd> EtcdClient::attempt(std::string_view method, const Message& r
                                        Message& response) {
   if (host.rng().chance(1, 30)) leave(current_);
   const Host member = current_;
-  auto connecting = connect(member);
-  const Connection connection = co_await std::move(connecting);
+  const Connection connection = co_await connect(member);
   if (!connection) co_return unanswered(GrpcEnd::Cause::kRefused, "no connection");
   auto metadata = headers(host.rng().chance(1, 2));
   if (host.rng().chance(2, 3)) {
     metadata.emplace_back("grpc-timeout", fmt::format("{}m", 500 + host.rng().below(1500)));
   }
-  auto calling =
-      within<GrpcEnd>(host, kCallTimeout, connection->call(method, request, response, metadata));
-  const std::optional<GrpcEnd> end = co_await kj::mv(calling);
+  const std::optional<GrpcEnd> end = co_await within<GrpcEnd>(
+      host, kCallTimeout, connection->call(method, request, response, metadata));
   // As a failed ping would, a call without an answer makes later calls use a new connection.
   if (!end && connections_[member] == connection) connections_.erase(member);
   if (!end || !end->ok()) leave(member);

@@ -38,8 +38,7 @@ rpc::Task<void> put_register(EtcdClient& client, std::string key) {
   Checker& checker = client.host.checker();
   const std::string value = checker.unique_value();
   HistoryEntry entry(checker, key, client.host.host(), {.op = Op::kPut, .value = number_of(value)});
-  auto putting = put_key(client, key, value);
-  const auto previous = co_await std::move(putting);
+  const auto previous = co_await put_key(client, key, value);
   if (previous.ok()) {
     ++client.host.acknowledged_puts;
     entry.answered({.done = true, .object = {object_of(*previous).version + 1, number_of(value)}});
@@ -130,8 +129,7 @@ rpc::Task<std::optional<std::vector<KeyValue>>> read_accounts_in_txn(EtcdClient&
 }
 
 rpc::Task<void> transfer_in_txn(EtcdClient& client) {
-  auto reading = read_accounts_in_txn(client);
-  const auto found = co_await std::move(reading);
+  const auto found = co_await read_accounts_in_txn(client);
   if (!found) co_return;
   const std::vector<KeyValue> changes = draw_transfer(client.host, *found);
   pb::TxnRequest request;
@@ -217,12 +215,10 @@ rpc::Task<void> change_items(EtcdClient& client) {
   const std::uint64_t item = client.host.rng().below(kItems);
   const std::string group = fmt::format("item/{}/", item % 2);
   if (client.host.rng().chance(1, 5)) {
-    auto deleting = delete_items(client, group);
-    co_await std::move(deleting);
+    co_await delete_items(client, group);
   } else {
-    auto putting =
-        put_key(client, fmt::format("{}{}", group, item), client.host.checker().unique_value());
-    (void)co_await std::move(putting);
+    (void)co_await put_key(client, fmt::format("{}{}", group, item),
+                           client.host.checker().unique_value());
   }
 }
 
@@ -232,8 +228,7 @@ rpc::Task<void> use_etcd_registers(EtcdClientPtr client, std::shared_ptr<std::ui
   ClientHost& host = client->host;
   std::optional<KeyValue> last_read;
   while (true) {
-    auto thinking = host.think(milliseconds(60));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(60))) break;
     const std::string key = register_key((*uses)++);
     if (last_read && last_read->key != key) last_read.reset();
     const std::uint64_t what = host.rng().below(7);
@@ -250,8 +245,7 @@ rpc::Task<void> use_etcd_ranges(EtcdClientPtr client) {
   static constexpr const char* kListed[] = {"item/", "register/", "account/", "set/"};
   ClientHost& host = client->host;
   while (true) {
-    auto thinking = host.think(milliseconds(150));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(150))) break;
     const std::uint64_t what = host.rng().below(4);
     const std::string prefix = kListed[host.rng().below(std::size(kListed))];
     if (!host.may_begin()) continue;

@@ -36,15 +36,13 @@ class EtcdSession {
     request.set_id(id_);
     std::optional<EtcdClient::Stream> stream;
     while (true) {
-      auto thinking = host.think(milliseconds(400));
-      if (!co_await std::move(thinking)) co_return;
+      if (!co_await host.think(milliseconds(400))) co_return;
       if (!stream) stream = co_await client_.open(kKeepAliveMethod);
       if (!stream) continue;
       const Instant requested = host.now();
       stream->call->write(request);
       pb::LeaseResponse response;
-      auto reading = client_.read(*stream, response, seconds(1));
-      if (!co_await std::move(reading)) {
+      if (!co_await client_.read(*stream, response, seconds(1))) {
         stream.reset();
       } else if (response.ttl() > 0) {
         renewed(response, requested);
@@ -91,8 +89,7 @@ rpc::Task<bool> await_delete(EtcdClient& client, std::string key, std::int64_t f
   stream->call->write(request);
   while (true) {
     pb::WatchResponse response;
-    auto reading = client.read(*stream, response, seconds(3));
-    const bool received = co_await std::move(reading);
+    const bool received = co_await client.read(*stream, response, seconds(3));
     if (!received || response.canceled()) co_return false;
     for (const pb::Event& event : response.events()) {
       if (event.type() == pb::Event::DELETE) co_return true;
@@ -123,8 +120,8 @@ rpc::Task<bool> lock_by_recipe(EtcdClient& client, const EtcdSession& session) {
       if (waited) client.host.simulation().reached(Situation::kEtcdWaited);
       co_return true;
     }
-    auto waiting = await_delete(client, ahead.kvs(0).key(), ahead.header().revision());
-    if (!co_await std::move(waiting)) co_return false;
+    if (!co_await await_delete(client, ahead.kvs(0).key(), ahead.header().revision()))
+      co_return false;
   }
 }
 
@@ -180,19 +177,16 @@ rpc::Task<void> hold_lock(EtcdClient& client, const EtcdSession& session, const 
                                      [&] { return session.alive(); });
   while (session.alive()) {
     co_await write_fenced(client, lock);
-    auto thinking = host.think(milliseconds(200));
-    const bool running = co_await std::move(thinking);
+    const bool running = co_await host.think(milliseconds(200));
     if (!running || (!until_expiry && host.rng().chance(1, 2))) break;
   }
 }
 
 // As a client that wakes from a pause, and mostly finds its lease gone.
 rpc::Task<void> renew_late(ClientHost& host, EtcdSession& session) {
-  auto pausing = host.think(seconds(2));
-  if (!co_await std::move(pausing)) co_return;
+  if (!co_await host.think(seconds(2))) co_return;
   const rpc::Task<void> renewing = session.keep_alive();
-  auto thinking = host.think(seconds(1));
-  (void)co_await std::move(thinking);
+  (void)co_await host.think(seconds(1));
 }
 
 rpc::Task<void> lock_in_new_session(EtcdClient& client) {
@@ -230,8 +224,7 @@ rpc::Task<void> lock_in_new_session(EtcdClient& client) {
 
 rpc::Task<void> use_etcd_lock(EtcdClientPtr client) {
   while (true) {
-    auto thinking = client->host.think(milliseconds(700));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await client->host.think(milliseconds(700))) break;
     if (client->host.may_begin()) co_await lock_in_new_session(*client);
   }
 }

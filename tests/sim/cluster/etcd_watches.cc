@@ -28,12 +28,10 @@ class WatchStream {
 
   // Runs one stream until it breaks.
   rpc::Task<void> run() {
-    auto opening = client_.open(kWatchMethod);
-    stream_ = co_await std::move(opening);
+    stream_ = co_await client_.open(kWatchMethod);
     if (!stream_) co_return;
     create_next();
-    auto running = receive().promise().exclusiveJoin(send_requests());
-    co_await kj::mv(running);
+    co_await receive().promise().exclusiveJoin(send_requests());
     stream_.reset();
     creating_ = nullptr;
     cancelling_.clear();
@@ -136,8 +134,7 @@ class WatchStream {
   rpc::Task<void> receive() {
     while (true) {
       pb::WatchResponse response;
-      auto reading = client_.read(*stream_, response, kSilenceMax);
-      if (!co_await std::move(reading)) co_return;
+      if (!co_await client_.read(*stream_, response, kSilenceMax)) co_return;
       if (!response.cancel_reason().empty()) {
         auto logging_in = client_.log_in_after(response.cancel_reason());
         // The Go client retries only a watch that was refused. Any other ends for its user.
@@ -248,10 +245,8 @@ rpc::Task<void> use_etcd_watches(EtcdClientPtr client) {
       std::make_shared<ClientHost::Undelivered>([&] { return stream.undelivered(); });
   host.add_watch(undelivered);
   while (true) {
-    auto running = stream.run();
-    co_await std::move(running);
-    auto thinking = host.think(milliseconds(50));
-    (void)co_await std::move(thinking);
+    co_await stream.run();
+    (void)co_await host.think(milliseconds(50));
   }
 }
 

@@ -27,16 +27,14 @@ kj::Promise<void> sleep_until(ClientHost& host, Instant time) {
 // --- etcd: the TTL of a keep-alive's response ---
 
 rpc::Task<bool> keep_alive_once(EtcdClient& client, RenewalChecker& checker, LeaseId lease) {
-  auto opening = client.open("/etcdserverpb.Lease/LeaseKeepAlive");
-  auto stream = co_await std::move(opening);
+  auto stream = co_await client.open("/etcdserverpb.Lease/LeaseKeepAlive");
   if (!stream) co_return false;
   pb::LeaseRef request;
   request.set_id(static_cast<std::int64_t>(lease.value()));
   stream->call->write(request);
   const Instant sent = client.host.simulation().now();
   pb::LeaseResponse response;
-  auto reading = client.read(*stream, response, kForeignPatience);
-  const bool received = co_await std::move(reading);
+  const bool received = co_await client.read(*stream, response, kForeignPatience);
   if (!received || response.ttl() == 0) co_return false;
   const bool is_slow = client.host.simulation().now() > sent + seconds(2);
   const milliseconds rounding = is_slow ? milliseconds(0) : kEtcdRounding;
@@ -49,12 +47,10 @@ rpc::Task<void> renew_over_etcd(Renewer& renewer, ForeignLease terms, LeaseId le
   EtcdClient client(renewer.host(), [&terms] { return terms.members; });
   // The first attempt may only learn that it must log in.
   for (int attempts = 0; attempts < 2; ++attempts) {
-    auto renewing = keep_alive_once(client, renewer.checker(), lease);
-    if (co_await std::move(renewing)) break;
+    if (co_await keep_alive_once(client, renewer.checker(), lease)) break;
   }
   co_await sleep_until(renewer.host(), terms.renew_at);
-  auto renewing = keep_alive_once(client, renewer.checker(), lease);
-  (void)co_await std::move(renewing);
+  (void)co_await keep_alive_once(client, renewer.checker(), lease);
 }
 
 // --- HTTP: remaining_ms ---
@@ -87,13 +83,11 @@ rpc::Task<void> renew_over_http(Renewer& renewer, ForeignLease terms, LeaseId le
   const std::string options = renew.ends_with("renew") ? "?timeout=70s" : "&timeout=70s";
   const std::vector<std::string> targets = {renew, renew + options,
                                             fmt::format("GET /v1/leases/{}", lease)};
-  auto dialling = host.dial(terms.member);
-  kj::Own<kj::AsyncIoStream> stream = co_await kj::mv(dialling);
+  kj::Own<kj::AsyncIoStream> stream = co_await host.dial(terms.member);
   for (std::size_t i = 0; i < targets.size(); ++i) {
     if (i == 1) co_await sleep_until(host, terms.renew_at);
     const Instant sent = host.simulation().now();
-    auto asking = ask_remaining(host, *stream, targets[i]);
-    const std::optional<milliseconds> remaining = co_await std::move(asking);
+    const std::optional<milliseconds> remaining = co_await ask_remaining(host, *stream, targets[i]);
     if (!remaining) break;
     renewer.checker().promised(lease, *remaining, targets[i]);
     if (host.simulation().now() > sent + seconds(2))
@@ -124,24 +118,20 @@ rpc::Task<void> renew_over_zookeeper(Renewer& renewer, ForeignLease terms) {
   zk::JuteWriter(login).string("digest").string(fmt::format("{0}:{0}", kAdministrator));
   zk::JuteWriter(ping).int32(-2).int32(static_cast<std::int32_t>(zk::Op::kPing));
 
-  auto dialling = host.dial(terms.member);
-  kj::Own<kj::AsyncIoStream> stream = co_await kj::mv(dialling);
+  kj::Own<kj::AsyncIoStream> stream = co_await host.dial(terms.member);
   const Instant sent = host.simulation().now();
-  auto shaking = exchange_packets(*stream, handshake);
-  const std::string granted = co_await std::move(shaking);
+  const std::string granted = co_await exchange_packets(*stream, handshake);
   zk::JuteReader in(granted);
   in.int32();  // the protocol's version
   const milliseconds timeout(in.int32());
   const LeaseId session(static_cast<std::uint64_t>(in.int64()));
   if (host.truth().access_control) {
-    auto logging_in = exchange_packets(*stream, login);
-    (void)co_await std::move(logging_in);
+    (void)co_await exchange_packets(*stream, login);
   }
   renewer.checker().granted(session, {.ttl = timeout, .token = 0, .sent = sent});
   co_await sleep_until(host, terms.renew_at);
   const Instant pinged = host.simulation().now();
-  auto pinging = exchange_packets(*stream, ping);
-  (void)co_await std::move(pinging);
+  (void)co_await exchange_packets(*stream, ping);
   renewer.checker().promised(session, timeout * 2 / 3, "ZooKeeper's pong");
   if (host.simulation().now() > pinged + seconds(2))
     host.simulation().reached(Situation::kZooKeeperRenewedSlowly);
@@ -150,8 +140,7 @@ rpc::Task<void> renew_over_zookeeper(Renewer& renewer, ForeignLease terms) {
 rpc::Task<void> grant_and_renew(Renewer& renewer, ForeignLease terms) {
   if (terms.protocol == Protocol::kZooKeeper)
     co_return co_await renew_over_zookeeper(renewer, terms);
-  auto granting = renewer.grant(terms.member, terms.ttl);
-  const std::optional<LeaseId> lease = co_await std::move(granting);
+  const std::optional<LeaseId> lease = co_await renewer.grant(terms.member, terms.ttl);
   if (!lease) co_return;
   const auto renew = terms.protocol == Protocol::kEtcd ? renew_over_etcd : renew_over_http;
   co_await renew(renewer, terms, *lease);
@@ -161,10 +150,9 @@ rpc::Task<void> grant_and_renew(Renewer& renewer, ForeignLease terms) {
 
 rpc::Task<void> renew_late(Renewer& renewer, ForeignLease lease) {
   Simulation& simulation = renewer.host().simulation();
-  auto renewing = grant_and_renew(renewer, lease).promise().catch_([&](kj::Exception&& exception) {
+  co_await grant_and_renew(renewer, lease).promise().catch_([&](kj::Exception&& exception) {
     simulation.log_event("a holder is disconnected: {}", exception.getDescription().cStr());
   });
-  co_await kj::mv(renewing);
 }
 
 }  // namespace coord::sim::cluster

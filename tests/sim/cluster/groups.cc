@@ -37,9 +37,8 @@ void GroupWorkload::add_worker(ClientHost& host) {
 }
 
 rpc::Task<void> GroupWorkload::observe(Worker& worker) {
-  auto opening = answer<Result<Group>>(
+  auto group = co_await answer<Result<Group>>(
       [&](auto handler) { worker.host.client().async_group(kGroupName, {}, std::move(handler)); });
-  auto group = co_await kj::mv(opening);
   if (group.ok()) {
     worker.observer = std::move(*group);
   } else {
@@ -63,8 +62,7 @@ rpc::Task<void> GroupWorkload::join_and_leave(Worker& worker) {
            .return_within = worker.return_within},
           std::move(handler));
     });
-    auto staying = use_guards(worker);
-    co_await std::move(staying);
+    co_await use_guards(worker);
     simulation_.log_event("{} leaves", worker.value);
     leave.request_stop();
     const Status left = co_await kj::mv(joined);
@@ -77,8 +75,7 @@ rpc::Task<void> GroupWorkload::use_guards(Worker& worker) {
   ClientHost& host = worker.host;
   const bool was_sick = is_sick(worker);
   while (is_sick(worker) == was_sick) {
-    auto thinking = host.think(milliseconds(200));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(200))) break;
     if (simulation_.healed || !host.may_begin()) continue;
     if (host.rng().chance(1, 40) && !was_sick) break;
     if (worker.grants.empty()) continue;

@@ -8,10 +8,9 @@ rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard) {
   const std::string value = fmt::format("{} {}", guard.token, checker.unique_value());
   PutOptions options;
   options.guard = guard;
-  auto answering = answer<Result<PutResult>>([&](auto handler) {
+  const auto result = co_await answer<Result<PutResult>>([&](auto handler) {
     host.client().async_put(key, value, std::move(options), std::move(handler));
   });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     if (result.error().code == ErrorCode::kStaleToken) {
       host.simulation().reached(Situation::kClusterFenced);
@@ -33,40 +32,34 @@ rpc::Task<void> use_hold(ClientHost& host, std::string name, Hold hold) {
   const HolderChecker::Belief belief(host.holder_checker(), name, session,
                                      [&] { return hold.held(); });
   while (hold.held()) {
-    auto writing = write_guarded(host, "guarded/" + name, hold.guard());
-    co_await std::move(writing);
-    auto thinking = host.think(kHold);
-    if (!co_await std::move(thinking) || host.rng().chance(1, 3)) break;
+    co_await write_guarded(host, "guarded/" + name, hold.guard());
+    if (!co_await host.think(kHold) || host.rng().chance(1, 3)) break;
   }
   if (!hold.held()) host.simulation().reached(Situation::kClusterHoldLost);
   // A delayed write can arrive after the release.
   const Guard guard = hold.guard();
   const bool late = host.rng().chance(1, 4);
-  auto releasing = answer<Status>([&](auto handler) {
+  (void)co_await answer<Status>([&](auto handler) {
     if constexpr (std::is_same_v<Hold, Lock>) {
       hold.async_release(std::move(handler));
     } else {
       hold.async_resign(std::move(handler));
     }
   });
-  (void)co_await kj::mv(releasing);
   // The guard of a released lock must reject writes, not become unconditional.
   const Guard guards[] = {guard, hold.guard()};
   if (late) {
-    auto writing = write_guarded(host, "guarded/" + name, guards[host.rng().below(2)]);
-    co_await std::move(writing);
+    co_await write_guarded(host, "guarded/" + name, guards[host.rng().below(2)]);
   }
 }
 
 // Breaks the lock as an operator would. In a run without faults, the holder must notice soon.
 rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
-  auto holding = host.think(kHold);
-  (void)co_await std::move(holding);
+  (void)co_await host.think(kHold);
   const Guard guard = lock.guard();
-  auto breaking = answer<Status>([&](auto handler) {
+  const Status broken = co_await answer<Status>([&](auto handler) {
     host.client().async_lock_break(guard.lock, guard.token, std::move(handler));
   });
-  const Status broken = co_await kj::mv(breaking);
   if (!broken.ok()) co_return;
   co_await host.timer().afterDelay(1 * kj::SECONDS);
   if (!lock.held()) {
@@ -75,17 +68,15 @@ rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
     host.simulation().fail("client {} did not notice within 1 s that its lock was broken",
                            host.host());
   }
-  auto writing = write_guarded(host, "guarded/" + guard.lock.name, guard);
-  co_await std::move(writing);
+  co_await write_guarded(host, "guarded/" + guard.lock.name, guard);
 }
 
 rpc::Task<void> lock_once(ClientHost& host, std::string name) {
   LockOptions options;
   options.wait = milliseconds(host.rng().below(3000));
-  auto locking = answer<Result<Lock>>([&](auto handler) {
+  auto lock = co_await answer<Result<Lock>>([&](auto handler) {
     host.client().async_lock(name, std::move(options), std::move(handler));
   });
-  auto lock = co_await kj::mv(locking);
   if (!lock.ok()) co_return;
   host.simulation().reached(Situation::kClusterLocked);
   const bool broken = host.rng().chance(1, 5);
@@ -97,25 +88,22 @@ rpc::Task<void> lock_once(ClientHost& host, std::string name) {
 rpc::Task<void> lead_once(ClientHost& host, std::string election) {
   CampaignOptions options;
   options.wait = milliseconds(host.rng().below(3000));
-  auto campaigning = answer<Result<Leadership>>([&](auto handler) {
+  auto leadership = co_await answer<Result<Leadership>>([&](auto handler) {
     host.client().async_campaign(election, fmt::format("c{}", host.host()), std::move(options),
                                  std::move(handler));
   });
-  auto leadership = co_await kj::mv(campaigning);
   if (!leadership.ok()) co_return;
   host.simulation().reached(Situation::kClusterElected);
-  auto using_it = use_hold(host, "elected " + election, std::move(*leadership));
-  co_await std::move(using_it);
+  co_await use_hold(host, "elected " + election, std::move(*leadership));
 }
 
 // A key that lives as long as its session.
 rpc::Task<void> attach_once(ClientHost& host) {
   SessionOptions options;
   options.ttl = milliseconds(1000 + host.rng().below(2000));
-  auto opening = answer<Result<Session>>([&](auto handler) {
+  const auto session = co_await answer<Result<Session>>([&](auto handler) {
     host.client().async_open_session(std::move(options), std::move(handler));
   });
-  const auto session = co_await kj::mv(opening);
   if (!session.ok()) co_return;
   const HolderChecker::Belief belief(host.holder_checker(), "", session->id(),
                                      [&] { return session->alive(); });
@@ -124,22 +112,19 @@ rpc::Task<void> attach_once(ClientHost& host) {
   const std::string value = checker.unique_value();
   PutOptions put;
   put.lease = session->id();
-  auto putting = answer<Result<PutResult>>([&](auto handler) {
+  const auto result = co_await answer<Result<PutResult>>([&](auto handler) {
     host.client().async_put(HolderChecker::attached_key(session->id()), value, std::move(put),
                             std::move(handler));
   });
-  const auto result = co_await kj::mv(putting);
   checker.wrote(value, seen, result.ok() ? Result<Revision>(result->revision) : result.error());
-  auto thinking = host.think(seconds(2));
-  (void)co_await std::move(thinking);
+  (void)co_await host.think(seconds(2));
 }
 
 }  // namespace
 
 rpc::Task<void> use_holds(ClientHost& host) {
   while (true) {
-    auto thinking = host.think(milliseconds(100));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(100))) break;
     const std::uint64_t what = host.rng().below(3);
     const std::string name = fmt::format("{}", host.rng().below(2));
     if (!host.may_begin()) continue;

@@ -30,8 +30,7 @@ rpc::Task<void> JobWorkload::call_at_each_tick(ClientHost& host, std::string job
     const Duration pause =
         std::max<Duration>(Instant() + seconds(tick) + skew - simulation_.now(), Duration(0));
     co_await host.timer().afterDelay(pause.count() * kj::NANOSECONDS);
-    auto calling = call(host, job, tick);
-    co_await std::move(calling);
+    co_await call(host, job, tick);
   }
   calling_.erase(entry);
 }
@@ -43,9 +42,8 @@ rpc::Task<void> JobWorkload::call(ClientHost& host, std::string job, std::int64_
   if (by_id) options.id = id;
   if (!by_id) options.window = kJobWindow;
   int& attempts = attempts_by_tick_[std::pair(job, tick)];
-  auto asking = answer<Result<std::optional<JobAttempt>>>(
+  auto called = co_await answer<Result<std::optional<JobAttempt>>>(
       [&](auto handler) { host.client().async_attempt(job, options, std::move(handler)); });
-  auto called = co_await kj::mv(asking);
   if (host.stopped()) co_return;
   if (!called.ok()) {
     simulation_.fail("a caller of {} gives up without an attempt: {}", job, called.error().message);
@@ -77,9 +75,8 @@ rpc::Task<void> JobWorkload::call(ClientHost& host, std::string job, std::int64_
   Status outcome;
   if (has_faults && host.rng().chance(1, 4)) outcome = make_error(ErrorCode::kInternal, "it fails");
   run.may_be_done = run.may_be_done || outcome.ok();
-  auto finishing =
-      answer<Status>([&](auto handler) { attempt.async_finish(outcome, std::move(handler)); });
-  const Status recorded = co_await kj::mv(finishing);
+  const Status recorded = co_await answer<Status>(
+      [&](auto handler) { attempt.async_finish(outcome, std::move(handler)); });
   if (!recorded.ok() || !outcome.ok()) co_return;
   run.done_by = token;
   check(run);

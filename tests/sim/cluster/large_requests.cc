@@ -20,9 +20,8 @@ rpc::Task<bool> fill_prefix(ClientHost& host) {
     Txn txn;
     for (std::size_t i = 0; i < kKeysPerTxn; ++i)
       txn.then(txn::put(fmt::format("large/{}", next++), ""));
-    auto writing = answer<Result<TxnResult>>(
+    const auto written = co_await answer<Result<TxnResult>>(
         [&](auto handler) { host.client().async_txn(std::move(txn), {}, std::move(handler)); });
-    const auto written = co_await kj::mv(writing);
     if (!written.ok()) co_return false;
   }
   co_return !host.stopped();
@@ -30,25 +29,22 @@ rpc::Task<bool> fill_prefix(ClientHost& host) {
 
 rpc::Task<void> list_prefix(ClientHost& host) {
   const Revision seen = host.checker().seen();
-  auto listing = answer<Result<RangeResult>>([&](auto handler) {
+  const auto all = co_await answer<Result<RangeResult>>([&](auto handler) {
     host.client().async_range(KeyRange::prefix("large/"), {}, std::move(handler));
   });
-  const auto all = co_await kj::mv(listing);
   if (all.ok()) host.checker().read_range("large/", seen, all->revision, all->items);
 }
 
 // The delete races with a list, and is watched both live and from the history.
 rpc::Task<void> delete_prefix(ClientHost& host) {
-  auto filling = fill_prefix(host);
-  const bool filled = co_await std::move(filling);
+  const bool filled = co_await fill_prefix(host);
   if (!filled) co_return;
   const Revision before = host.truth().newest();
   host.begin(watch_after(host, "large/", before));
   host.begin(list_prefix(host));
-  auto deleting = answer<Result<DeleteResult>>([&](auto handler) {
+  const auto result = co_await answer<Result<DeleteResult>>([&](auto handler) {
     host.client().async_del_range(KeyRange::prefix("large/"), {}, std::move(handler));
   });
-  const auto result = co_await kj::mv(deleting);
   if (!result.ok()) co_return;
   const std::size_t left = host.truth().range("large/", result->revision).size();
   if (result->deleted != kLargeKeys || left != 0) {
@@ -68,13 +64,11 @@ rpc::Task<void> read_far_back(ClientHost& host) {
           [&](auto handler) { host.client().async_put("busy", "", {}, std::move(handler)); });
       puts.add(putting.ignoreResult());
     }
-    auto all = kj::joinPromises(puts.releaseAsArray());
-    co_await kj::mv(all);
+    co_await kj::joinPromises(puts.releaseAsArray());
     if (made == 0) options.revision = host.truth().newest();
   }
-  auto reading = answer<Result<GetResult>>(
+  const auto result = co_await answer<Result<GetResult>>(
       [&](auto handler) { host.client().async_get("busy", options, std::move(handler)); });
-  const auto result = co_await kj::mv(reading);
   if (!result.ok() || options.revision.is_zero()) co_return;
   host.checker().read_past("busy", options.revision, result->record);
   host.simulation().reached(Situation::kClusterDeepRead);
@@ -83,21 +77,18 @@ rpc::Task<void> read_far_back(ClientHost& host) {
 rpc::Task<void> pass_through_queue(ClientHost& host, std::shared_ptr<std::size_t> served) {
   LockOptions options;
   options.wait = seconds(10);
-  auto locking = answer<Result<Lock>>([&](auto handler) {
+  auto lock = co_await answer<Result<Lock>>([&](auto handler) {
     host.client().async_lock("crowded", std::move(options), std::move(handler));
   });
-  auto lock = co_await kj::mv(locking);
   if (!lock.ok()) co_return;
-  auto releasing = answer<Status>([&](auto handler) { lock->async_release(std::move(handler)); });
-  (void)co_await kj::mv(releasing);
+  (void)co_await answer<Status>([&](auto handler) { lock->async_release(std::move(handler)); });
   if (++*served == kQueueLength) host.simulation().reached(Situation::kClusterLongQueue);
 }
 
 }  // namespace
 
 rpc::Task<void> use_large_requests(ClientHost& host) {
-  auto thinking = host.think(seconds(3));
-  const bool running = co_await std::move(thinking);
+  const bool running = co_await host.think(seconds(3));
   if (!running || !host.may_begin()) co_return;
   const std::uint64_t what = host.simulation().plan.seed % 3;
   if (what == 0) {

@@ -22,18 +22,15 @@ Duration longest_life(milliseconds ttl) {
 rpc::Task<void> use_one_lease(ClientHost& host, LeaseChecker& checker) {
   const milliseconds ttl(2000 + host.rng().below(2000));
   Duration sent = checker.led();
-  auto granting = answer<Result<LeaseGrantResult>>(
+  const auto lease = co_await answer<Result<LeaseGrantResult>>(
       [&](auto handler) { host.client().async_lease_grant(ttl, {}, std::move(handler)); });
-  const auto lease = co_await kj::mv(granting);
   if (!lease.ok()) co_return;
   checker.renewed(lease->id, ttl, sent);
   for (std::uint64_t left = host.rng().below(20); left > 0; --left) {
-    auto thinking = host.think(ttl / 8);
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(ttl / 8)) break;
     sent = checker.led();
-    auto renewing = answer<Result<milliseconds>>(
+    const auto renewed = co_await answer<Result<milliseconds>>(
         [&](auto handler) { host.client().async_lease_renew(lease->id, {}, std::move(handler)); });
-    const auto renewed = co_await kj::mv(renewing);
     if (renewed.ok()) {
       checker.renewed(lease->id, ttl, sent);
     } else if (renewed.error().code == ErrorCode::kLeaseNotFound) {
@@ -112,8 +109,7 @@ void LeaseChecker::check_end(LeaseId id, const Lease& lease) {
 
 rpc::Task<void> use_leases(ClientHost& host, LeaseChecker& checker) {
   while (true) {
-    auto thinking = host.think(milliseconds(300));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(300))) break;
     if (host.may_begin()) co_await use_one_lease(host, checker);
   }
 }

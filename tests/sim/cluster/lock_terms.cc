@@ -52,12 +52,10 @@ class TermsRound {
       : host_(host), services_(services), granted_(granted), claim_(draw_claim(host.rng())) {}
 
   rpc::Task<void> run() {
-    auto acquiring = acquire();
-    if (!co_await std::move(acquiring)) co_return;
+    if (!co_await acquire()) co_return;
     TermsClaim& hold = granted_.emplace_back(claim_);
     check_grant();
-    auto thinking = host_.think(milliseconds(150));
-    (void)co_await std::move(thinking);
+    (void)co_await host_.think(milliseconds(150));
     const std::uint64_t end = host_.rng().below(5);
     if (end == 0) co_return;  // the lease expires
     auto request = services_.getKv().writeRequest();
@@ -75,11 +73,9 @@ class TermsRound {
     const Duration awaited = host_.truth().is_finished ? kTermsTtl : Duration(0);
     const Instant ends = now() + (breaks ? at_least(awaited + hold.delay) : Duration(0));
     hold.lasts_until = std::min(hold.lasts_until, ends);
-    auto ending = send(kj::mv(request));
-    const auto ended = co_await kj::mv(ending);
+    const auto ended = co_await send(kj::mv(request));
     if (ended.hasFailure() || ended.getResults()[0].isFailure()) co_return;
-    auto renewing = renew();
-    const auto lost_at = co_await std::move(renewing);
+    const auto lost_at = co_await renew();
     if (!lost_at || (*lost_at > claim_.token) == breaks) co_return;
     host_.simulation().fail("a renewal reports a loss at {} after token {} was {}", *lost_at,
                             claim_.token, breaks ? "broken" : "released");
@@ -112,16 +108,14 @@ class TermsRound {
     claim_.lasts_until = now() + at_least(kTermsTtl + claim_.delay);
     auto request = services_.getKv().writeRequest();
     fill_writes(request.initWrites(2));
-    auto writing = send(kj::mv(request));
-    const auto written = co_await kj::mv(writing);
+    const auto written = co_await send(kj::mv(request));
     if (written.hasFailure() || written.getResults()[1].isFailure()) co_return false;
     for (bool was_unblocked = false; !host_.stopped();) {
       auto await = services_.getLock().awaitRequest();
       await.initLock().setName(to_data(claim_.names.back()));
       await.setLease(claim_.lease);
       await.setDeadlineMs(kAwaitMs);
-      auto awaiting = send(kj::mv(await));
-      const auto awaited = co_await kj::mv(awaiting);
+      const auto awaited = co_await send(kj::mv(await));
       if (awaited.hasFailure() || awaited.getResult().isAbsent()) break;
       if (awaited.getResult().isGranted()) {
         claim_.token = awaited.getResult().getGranted();
@@ -132,8 +126,7 @@ class TermsRound {
       if (std::exchange(was_unblocked, unblocked) && unblocked) {
         host_.simulation().fail("lease {} waits although nothing is in its way", claim_.lease);
       }
-      auto renewing = renew();
-      if (!co_await std::move(renewing)) break;
+      if (!co_await renew()) break;
     }
     co_return false;
   }
@@ -143,8 +136,7 @@ class TermsRound {
     const Instant sent = now();
     auto request = services_.getLease().renewRequest();
     request.initIds(1).set(0, claim_.lease);
-    auto renewing = send(kj::mv(request));
-    const auto renewed = co_await kj::mv(renewing);
+    const auto renewed = co_await send(kj::mv(request));
     if (renewed.hasFailure() || renewed.getResults()[0].isFailure()) co_return std::nullopt;
     claim_.lasts_until = sent + at_least(kTermsTtl + claim_.delay);
     co_return renewed.getResults()[0].getLostAt();
@@ -180,27 +172,22 @@ class TermsRound {
 
 // Throws when the connection breaks or stalls.
 rpc::Task<void> run_terms_round(ClientHost& host, Host member, TermsClaims& granted) {
-  auto connecting = host.connect(member);
-  auto connection = co_await kj::mv(connecting);
+  auto connection = co_await host.connect(member);
   auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
-  auto logging_in = host.timer().timeoutAfter(
+  const auto login = co_await host.timer().timeoutAfter(
       2 * kj::SECONDS, kj::Promise<capnp::Response<schema::Coord::LoginResults>>(request.send()));
-  const auto login = co_await kj::mv(logging_in);
   if (login.hasFailure()) co_return;
   TermsRound round(host, login.getServices(), granted);
-  auto running = round.run();
-  co_await std::move(running);
+  co_await round.run();
 }
 
 rpc::Task<void> use_lock_terms(ClientHost& host, std::function<Host()> members,
                                std::shared_ptr<TermsClaims> granted) {
   while (true) {
-    auto thinking = host.think(milliseconds(200));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(200))) break;
     if (!host.may_begin()) continue;
     const auto member = static_cast<Host>(1 + host.rng().below(members()));
-    auto round = run_terms_round(host, member, *granted).promise().catch_([](kj::Exception&&) {});
-    co_await kj::mv(round);
+    co_await run_terms_round(host, member, *granted).promise().catch_([](kj::Exception&&) {});
   }
 }
 

@@ -145,16 +145,14 @@ class MajorityWorld final {
 
   rpc::Task<void> work_under_lock(ClientHost& host) {
     const std::string name = fmt::format("c{}", host.host());
-    auto locking = answer<Result<Lock>>(
+    const auto lock = co_await answer<Result<Lock>>(
         [&](auto handler) { host.client().async_lock(name, {}, std::move(handler)); });
-    const auto lock = co_await kj::mv(locking);
     holders_ += lock.ok() ? 1 : 0;
     for (int step = 0; lock.ok(); ++step) {
       co_await host.timer().afterDelay(to_kj(up_to(host.rng(), milliseconds(400))));
       const Instant began = simulation_.now();
       for (bool done = false; !done;) {
-        auto calling = call(host, name, step);
-        const Status status = co_await std::move(calling);
+        const Status status = co_await call(host, name, step);
         done = status.ok();
         const Duration took = simulation_.now() - began;
         slowest_ = std::max(slowest_, took);
@@ -171,16 +169,14 @@ class MajorityWorld final {
 
   static rpc::Task<Status> call(ClientHost& host, std::string key, int step) {
     if (step % 4 == 3) {
-      auto reading = answer<Result<GetResult>>(
+      const auto read = co_await answer<Result<GetResult>>(
           [&](auto handler) { host.client().async_get(key, {}, std::move(handler)); });
-      const auto read = co_await kj::mv(reading);
       co_return read.ok() ? Status() : Status(read.error());
     }
-    auto writing = answer<Result<PutResult>>([&](auto handler) {
+    const auto written = co_await answer<Result<PutResult>>([&](auto handler) {
       host.client().async_put(key, std::string(step % 4 == 0 ? 3000 : 1000, 'v'), {},
                               std::move(handler));
     });
-    const auto written = co_await kj::mv(writing);
     co_return written.ok() ? Status() : Status(written.error());
   }
 

@@ -10,10 +10,9 @@ constexpr milliseconds kOperatorTimeout{5000};
 
 rpc::Task<bool> change(ClientHost& host, op::ChangeMembers request) {
   request.timeout = kOperatorTimeout;
-  auto changing = answer<Result<MemberChanged>>([&](auto handler) {
+  const auto changed = co_await answer<Result<MemberChanged>>([&](auto handler) {
     internal::async(host.engine(), std::move(request), std::move(handler));
   });
-  const auto changed = co_await kj::mv(changing);
   if (!changed.ok())
     host.simulation().log_event("membership change failed: {}", changed.error().message);
   co_return changed.ok();
@@ -24,15 +23,12 @@ rpc::Task<void> add_member(ClientHost& host, const ClusterOperator& cluster) {
   const auto added = cluster.add();
   if (!added) co_return;
   op::ChangeMembers adding{op::AddLearner{added->name, added->peer_address}, {}};
-  auto doing = change(host, std::move(adding));
-  if (!co_await std::move(doing)) co_return;
+  if (!co_await change(host, std::move(adding))) co_return;
   host.simulation().reached(Situation::kClusterMemberAdded);
   for (int tries = 0; tries < 5; ++tries) {
-    auto thinking = host.think(milliseconds(500));
-    if (!co_await std::move(thinking)) co_return;
+    if (!co_await host.think(milliseconds(500))) co_return;
     op::ChangeMembers promoting{op::PromoteMember{added->id}, {}};
-    auto promotion = change(host, std::move(promoting));
-    if (!co_await std::move(promotion)) continue;
+    if (!co_await change(host, std::move(promoting))) continue;
     host.simulation().reached(Situation::kClusterMemberPromoted);
     co_return;
   }
@@ -42,15 +38,14 @@ rpc::Task<void> remove_member(ClientHost& host, const ClusterOperator& cluster) 
   const MemberId member = cluster.random_member(host.rng());
   host.simulation().leaving.insert(member);
   op::ChangeMembers removing{op::RemoveMember{member}, {}};
-  auto doing = change(host, std::move(removing));
-  if (co_await std::move(doing)) host.simulation().reached(Situation::kClusterMemberRemoved);
+  if (co_await change(host, std::move(removing)))
+    host.simulation().reached(Situation::kClusterMemberRemoved);
 }
 
 rpc::Task<void> transfer(ClientHost& host) {
-  auto transferring = answer<Result<MemberId>>([&](auto handler) {
+  const auto leader = co_await answer<Result<MemberId>>([&](auto handler) {
     host.client().async_transfer_leadership(MemberId(), kOperatorTimeout, std::move(handler));
   });
-  const auto leader = co_await kj::mv(transferring);
   if (leader.ok()) host.simulation().reached(Situation::kClusterTransferred);
 }
 
@@ -59,8 +54,7 @@ rpc::Task<void> transfer(ClientHost& host) {
 rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster) {
   Simulation& simulation = host.simulation();
   while (true) {
-    auto thinking = host.think(cluster.every);
-    if (!co_await std::move(thinking) || simulation.healed) break;
+    if (!co_await host.think(cluster.every) || simulation.healed) break;
     const std::uint64_t what = cluster.changes ? host.rng().below(3) : 0;
     if (!simulation.plan.troubles.has(++simulation.troubles)) continue;
     simulation.log_event("trouble {}: {}", simulation.troubles,

@@ -15,10 +15,9 @@ rpc::Task<void> put(ClientHost& host, std::string key) {
   HistoryEntry entry(checker, key, host.host(), {.op = Op::kPut, .value = number_of(value)});
   PutOptions options;
   options.want_previous = true;
-  auto answering = answer<Result<PutResult>>([&](auto handler) {
+  const auto result = co_await answer<Result<PutResult>>([&](auto handler) {
     host.client().async_put(key, value, std::move(options), std::move(handler));
   });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     checker.wrote(value, seen, result.error());
     if (result.error().outcome == Outcome::kNotApplied) entry.failed();
@@ -36,9 +35,8 @@ rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& 
   Checker& checker = host.checker();
   const Revision seen = checker.seen();
   HistoryEntry entry(checker, key, host.host(), {.op = Op::kGet});
-  auto answering = answer<Result<GetResult>>(
+  const auto result = co_await answer<Result<GetResult>>(
       [&](auto handler) { host.client().async_get(key, {}, std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     entry.failed();
     co_return;
@@ -70,9 +68,8 @@ rpc::Task<void> get_relaxed(ClientHost& host, std::string key) {
     options.consistency = Consistency::local();
   }
   const bool past = !options.revision.is_zero();
-  auto answering = answer<Result<GetResult>>(
+  const auto result = co_await answer<Result<GetResult>>(
       [&](auto handler) { host.client().async_get(key, std::move(options), std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     if (result.error().code == ErrorCode::kCompacted) {
       host.simulation().reached(Situation::kClusterPastCompacted);
@@ -100,9 +97,8 @@ rpc::Task<void> compare_and_swap(ClientHost& host, std::string key,
   HistoryEntry entry(checker, key, host.host(), request);
   const Expect expect =
       last_read ? Expect::mod_revision(last_read->mod_revision) : Expect::absent();
-  auto answering = answer<Result<CasResult>>(
+  const auto result = co_await answer<Result<CasResult>>(
       [&](auto handler) { host.client().async_cas(key, expect, value, {}, std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     checker.wrote(value, seen, result.error());
     if (result.error().outcome == Outcome::kNotApplied) entry.failed();
@@ -129,8 +125,7 @@ std::string register_key(std::uint64_t use) {
 
 rpc::Task<void> use_relaxed_reads(ClientHost& host) {
   while (true) {
-    auto thinking = host.think(kThink);
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(kThink)) break;
     if (host.may_begin()) host.begin(get_relaxed(host, "counter"));
   }
 }
@@ -139,25 +134,20 @@ rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> u
   std::string last_key;
   std::optional<KeyValue> last_read;
   while (true) {
-    auto thinking = host.think(kThink);
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(kThink)) break;
     const std::string key = register_key((*uses)++);
     if (key != last_key) last_read.reset();
     last_key = key;
     const std::uint64_t what = host.rng().below(7);
     if (!host.may_begin()) continue;
     if (what == 6) {
-      auto doing = get_relaxed(host, key);
-      co_await std::move(doing);
+      co_await get_relaxed(host, key);
     } else if (what < 2) {
-      auto doing = put(host, key);
-      co_await std::move(doing);
+      co_await put(host, key);
     } else if (what < 4) {
-      auto doing = get(host, key, last_read);
-      co_await std::move(doing);
+      co_await get(host, key, last_read);
     } else {
-      auto doing = compare_and_swap(host, key, last_read);
-      co_await std::move(doing);
+      co_await compare_and_swap(host, key, last_read);
     }
   }
 }

@@ -27,8 +27,7 @@ struct TrialLease {
 rpc::Task<void> grant_later(Renewer& renewer, Host member, Duration delay,
                             std::shared_ptr<TrialLease> lease) {
   co_await renewer.host().timer().afterDelay(to_kj(delay));
-  auto granting = renewer.grant(member, lease->ttl);
-  const std::optional<LeaseId> id = co_await std::move(granting);
+  const std::optional<LeaseId> id = co_await renewer.grant(member, lease->ttl);
   lease->id = id.value_or(LeaseId());
 }
 
@@ -52,8 +51,7 @@ rpc::Task<void> expect_answers(Renewer& renewer, StalledCall stalled) {
   Renewer::Call call{.member = stalled.member, .urgent = stalled.urgent};
   for (const TrialLease& lease : stalled.leases) call.leases.push_back(lease.id);
   const Instant sent = simulation.now();
-  auto renewing = renewer.renew(std::move(call));
-  const Renewer::Answers answers = co_await std::move(renewing);
+  const Renewer::Answers answers = co_await renewer.renew(std::move(call));
   const Duration took = simulation.now() - sent;
   for (std::size_t i = 0; i < answers.size(); ++i) {
     const TrialLease& lease = stalled.leases[i];

@@ -21,8 +21,7 @@ rpc::Task<void> use_one_renewed_lease(Renewer& renewer, std::function<Host()> me
   ClientHost& host = renewer.host();
   Prng& rng = host.rng();
   const milliseconds ttl(1500 + rng.below(2000));
-  auto granting = renewer.grant(draw_host(host, members), ttl);
-  const std::optional<LeaseId> lease = co_await std::move(granting);
+  const std::optional<LeaseId> lease = co_await renewer.grant(draw_host(host, members), ttl);
   if (!lease) co_return;
   enum Style { kOnce, kLate, kLost };
   const auto style = static_cast<Style>(rng.below(3));
@@ -37,8 +36,7 @@ rpc::Task<void> use_one_renewed_lease(Renewer& renewer, std::function<Host()> me
     co_await host.timer().afterDelay(to_kj(pause));
     Renewer::Call call{.member = draw_host(host, members), .urgent = rng.chance(1, 2)};
     call.leases.push_back(*lease);
-    auto renewing = renewer.renew(std::move(call));
-    const Renewer::Answers answers = co_await std::move(renewing);
+    const Renewer::Answers answers = co_await renewer.renew(std::move(call));
     if (!answers[0].ok()) break;
   }
   if (losing) co_await std::move(*losing);
@@ -51,18 +49,16 @@ rpc::Task<Renewer::LinkPtr> Renewer::link_to(Host member) {
   const bool has_user = host_.truth().access_control;
   if (links_.contains(member) && links_.at(member)->has_user == has_user)
     co_return links_.at(member);
-  auto connecting = host_.connect(member);
-  auto connection = co_await kj::mv(connecting);
+  auto connection = co_await host_.connect(member);
   auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   if (has_user) {
     auto account = request.initCredentials().initPassword();
     account.setUser(kAdministrator);
     account.setPassword(to_data(kAdministrator));
   }
-  auto logging_in = host_.timer().timeoutAfter(
+  auto login = co_await host_.timer().timeoutAfter(
       to_kj(kRenewerTimeout),
       kj::Promise<capnp::Response<schema::Coord::LoginResults>>(request.send()));
-  auto login = co_await kj::mv(logging_in);
   if (login.hasFailure()) kj::throwFatalException(KJ_EXCEPTION(FAILED, "the login was refused"));
   const LinkPtr link(new Link{kj::mv(connection), kj::mv(login), has_user});
   links_[member] = link;
@@ -74,12 +70,10 @@ template <class Results, class Make>
 rpc::Task<Result<capnp::Response<Results>>> Renewer::send(Host member, Duration timeout,
                                                           Make make) {
   try {
-    auto linking = link_to(member);
-    const LinkPtr link = co_await std::move(linking);
-    auto sending = host_.timer().timeoutAfter(
+    const LinkPtr link = co_await link_to(member);
+    auto response = co_await host_.timer().timeoutAfter(
         to_kj(timeout),
         kj::Promise<capnp::Response<Results>>(make(link->login.getServices()).send()));
-    auto response = co_await kj::mv(sending);
     if (!response.hasFailure()) co_return kj::mv(response);
     const Error error = decode(response.getFailure());
     if (error.code == ErrorCode::kUnauthenticated) links_.erase(member);
@@ -91,24 +85,23 @@ rpc::Task<Result<capnp::Response<Results>>> Renewer::send(Host member, Duration 
 }
 
 rpc::Task<void> Renewer::prepare(Host member) {
-  auto sending = send<schema::Lease::RenewResults>(
+  (void)co_await send<schema::Lease::RenewResults>(
       member, kRenewerTimeout, [](auto services) { return services.getLease().renewRequest(); });
-  (void)co_await std::move(sending);
 }
 
 rpc::Task<std::optional<LeaseId>> Renewer::grant(Host member, milliseconds ttl) {
   const LeaseId lease(host_.rng().between(1, INT64_MAX));
   const Instant sent = host_.simulation().now();
-  auto sending = send<schema::Kv::WriteResults>(member, kRenewerTimeout, [&](auto services) {
-    auto request = services.getKv().writeRequest();
-    auto writes = request.initWrites(2);
-    writes[0].initLeaseGrant().setId(lease.value());
-    writes[0].getLeaseGrant().setTtlMs(static_cast<std::uint64_t>(ttl.count()));
-    writes[1].initLockAcquire().setLease(lease.value());
-    writes[1].getLockAcquire().initLock().setName(to_data(RenewalChecker::lock_of(lease)));
-    return request;
-  });
-  const auto written = co_await std::move(sending);
+  const auto written =
+      co_await send<schema::Kv::WriteResults>(member, kRenewerTimeout, [&](auto services) {
+        auto request = services.getKv().writeRequest();
+        auto writes = request.initWrites(2);
+        writes[0].initLeaseGrant().setId(lease.value());
+        writes[0].getLeaseGrant().setTtlMs(static_cast<std::uint64_t>(ttl.count()));
+        writes[1].initLockAcquire().setLease(lease.value());
+        writes[1].getLockAcquire().initLock().setName(to_data(RenewalChecker::lock_of(lease)));
+        return request;
+      });
   if (!written.ok() || written->getResults()[1].isFailure()) co_return std::nullopt;
   const std::uint64_t token = written->getResults()[1].getLockAcquire().getGranted();
   checker_.granted(lease, {.ttl = ttl, .token = token, .sent = sent});
@@ -117,8 +110,8 @@ rpc::Task<std::optional<LeaseId>> Renewer::grant(Host member, milliseconds ttl) 
 
 rpc::Task<Renewer::Answers> Renewer::renew(Call call) {
   std::vector<RenewalChecker::Sent> sent;
-  auto sending =
-      send<schema::Lease::RenewResults>(call.member, kRenewalTimeout, [&](auto services) {
+  const auto response =
+      co_await send<schema::Lease::RenewResults>(call.member, kRenewalTimeout, [&](auto services) {
         auto request = services.getLease().renewRequest();
         request.setUrgent(call.urgent);
         auto ids = request.initIds(static_cast<unsigned>(call.leases.size()));
@@ -128,7 +121,6 @@ rpc::Task<Renewer::Answers> Renewer::renew(Call call) {
         }
         return request;
       });
-  const auto response = co_await std::move(sending);
   Answers answers;
   for (unsigned i = 0; i < call.leases.size(); ++i) {
     if (!response.ok()) {
@@ -145,7 +137,7 @@ rpc::Task<Renewer::Answers> Renewer::renew(Call call) {
 
 rpc::Task<void> Renewer::inflict(Host member, LeaseId lease, Loss loss) {
   if (loss == Loss::kRevoke) checker_.revoking(lease);
-  auto sending = send<schema::Kv::WriteResults>(member, kRenewerTimeout, [&](auto services) {
+  (void)co_await send<schema::Kv::WriteResults>(member, kRenewerTimeout, [&](auto services) {
     auto request = services.getKv().writeRequest();
     auto write = request.initWrites(1)[0];
     if (loss == Loss::kRevoke) {
@@ -156,14 +148,12 @@ rpc::Task<void> Renewer::inflict(Host member, LeaseId lease, Loss loss) {
     }
     return request;
   });
-  (void)co_await std::move(sending);
 }
 
 rpc::Task<void> use_renewals(Renewer& renewer, std::function<Host()> members) {
   ClientHost& host = renewer.host();
   while (true) {
-    auto thinking = host.think(milliseconds(500));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(500))) break;
     if (host.may_begin()) host.begin(use_one_renewed_lease(renewer, members));
   }
 }

@@ -202,13 +202,11 @@ rpc::Task<void> finish_upgrade(ClientHost& host, Duration within, Nemesis& nemes
 
 rpc::Task<void> read_until_risen(ClientHost& host) {
   while (!host.truth().has_risen) {
-    auto reading = answer<Result<GetResult>>(
+    const auto read = co_await answer<Result<GetResult>>(
         [&](auto handler) { host.client().async_get("old/0", {}, std::move(handler)); });
-    const auto read = co_await kj::mv(reading);
     if (read.ok() && !host.truth().has_risen)
       host.simulation().fail("a read was confirmed before the rise");
-    auto thinking = host.think(milliseconds(5));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(5))) break;
   }
 }
 

@@ -18,10 +18,9 @@ std::int64_t balance_of(const KeyValue& found) {
 
 rpc::Task<Result<RangeResult>> read_accounts(ClientHost& host) {
   const Revision seen = host.checker().seen();
-  auto answering = answer<Result<RangeResult>>([&](auto handler) {
+  auto all = co_await answer<Result<RangeResult>>([&](auto handler) {
     host.client().async_range(KeyRange::prefix("account/"), {}, std::move(handler));
   });
-  auto all = co_await kj::mv(answering);
   if (all.ok()) check_accounts(host, seen, all->revision, all->items);
   co_return all;
 }
@@ -36,9 +35,8 @@ rpc::Task<void> change_accounts(ClientHost& host, std::vector<KeyValue> found) {
     txn.then(txn::put(change.key, change.value));
   }
   const Revision seen = checker.seen();
-  auto answering = answer<Result<TxnResult>>(
+  const auto result = co_await answer<Result<TxnResult>>(
       [&](auto handler) { host.client().async_txn(std::move(txn), {}, std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (result.ok() && !result->succeeded) {
     host.simulation().reached(Situation::kClusterTxnNotApplied);
     co_return;
@@ -58,9 +56,8 @@ rpc::Task<void> increment_counter(ClientHost& host, std::shared_ptr<Counted> cou
   const Revision seen = checker.seen();
   Txn txn;
   txn.then(txn::increment("counter"));
-  auto answering = answer<Result<TxnResult>>(
+  const auto result = co_await answer<Result<TxnResult>>(
       [&](auto handler) { host.client().async_txn(std::move(txn), {}, std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     if (result.error().outcome == Outcome::kUnknown) ++counted->unknown;
     if (result.error().outcome == Outcome::kApplied) ++counted->acknowledged;
@@ -81,9 +78,8 @@ rpc::Task<void> add_to_set(ClientHost& host) {
   if (host.rng().chance(1, 6)) value += std::string(kLargeValueBytes, ' ');
   Txn txn;
   txn.then(txn::sequential_put("set/", value));
-  auto answering = answer<Result<TxnResult>>(
+  const auto result = co_await answer<Result<TxnResult>>(
       [&](auto handler) { host.client().async_txn(std::move(txn), {}, std::move(handler)); });
-  const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
     checker.wrote(value, seen, result.error());
     co_return;
@@ -100,10 +96,9 @@ rpc::Task<void> add_to_set(ClientHost& host) {
 rpc::Task<void> read_set(ClientHost& host) {
   Checker& checker = host.checker();
   const Revision seen = checker.seen();
-  auto answering = answer<Result<RangeResult>>([&](auto handler) {
+  const auto all = co_await answer<Result<RangeResult>>([&](auto handler) {
     host.client().async_range(KeyRange::prefix("set/"), {}, std::move(handler));
   });
-  const auto all = co_await kj::mv(answering);
   if (all.ok() && !all->more) checker.read_range("set/", seen, all->revision, all->items);
 }
 
@@ -143,21 +138,17 @@ std::vector<KeyValue> draw_transfer(ClientHost& host, const std::vector<KeyValue
 
 rpc::Task<void> use_accounts(ClientHost& host) {
   while (true) {
-    auto thinking = host.think(milliseconds(100));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(100))) break;
     if (!host.may_begin()) continue;
-    auto reading = read_accounts(host);
-    const auto found = co_await std::move(reading);
+    const auto found = co_await read_accounts(host);
     if (!found.ok()) continue;
-    auto changing = change_accounts(host, found->items);
-    co_await std::move(changing);
+    co_await change_accounts(host, found->items);
   }
 }
 
 rpc::Task<void> use_counters(ClientHost& host, std::shared_ptr<Counted> counted) {
   while (true) {
-    auto thinking = host.think(milliseconds(100));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(100))) break;
     const std::uint64_t what = host.rng().below(4);
     if (!host.may_begin()) continue;
     auto doing = what < 2    ? increment_counter(host, counted)

@@ -25,9 +25,8 @@ rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision seen, bool
   host.add_watch(undelivered);
   std::vector<KeyValue> listed;
   while (true) {
-    auto answering =
-        answer<Result<WatchUpdate>>([&](auto handler) { watcher.async_next(std::move(handler)); });
-    const auto update = co_await kj::mv(answering);
+    const auto update = co_await answer<Result<WatchUpdate>>(
+        [&](auto handler) { watcher.async_next(std::move(handler)); });
     if (!update.ok()) {
       const ErrorCode code = update.error().code;
       if (code == ErrorCode::kCompacted) {
@@ -83,10 +82,8 @@ rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix) {
   while (!host.stopped()) {
     const bool with_list = host.rng().chance(1, 2);
-    auto following = follow(host, prefix, host.checker().seen(), with_list);
-    co_await std::move(following);
-    auto thinking = host.think(milliseconds(100));
-    (void)co_await std::move(thinking);
+    co_await follow(host, prefix, host.checker().seen(), with_list);
+    (void)co_await host.think(milliseconds(100));
   }
 }
 

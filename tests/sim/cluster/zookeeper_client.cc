@@ -63,14 +63,12 @@ class ZooKeeperSession {
     Host member = static_cast<Host>(rng_.below(cluster_.members()));
     while (!over_) {
       member = member % cluster_.members() + 1;
-      auto using_it = use_member(member).promise().catch_([this](kj::Exception&& exception) {
+      co_await use_member(member).promise().catch_([this](kj::Exception&& exception) {
         simulation_.log_event("session {} is disconnected: {}", id_,
                               exception.getDescription().cStr());
       });
-      co_await kj::mv(using_it);
       drop_connection();
-      auto thinking = host_.think(milliseconds(30));
-      if (!co_await std::move(thinking)) break;
+      if (!co_await host_.think(milliseconds(30))) break;
     }
   }
 
@@ -82,8 +80,7 @@ class ZooKeeperSession {
 
   // Throws if the connection breaks or is silent.
   rpc::Task<void> use_member(Host member) {
-    auto opening = host_.timer().timeoutAfter(kHandshakeTimeout, shake_hands(member).promise());
-    co_await kj::mv(opening);
+    co_await host_.timer().timeoutAfter(kHandshakeTimeout, shake_hands(member).promise());
     if (over_) co_return;
     if (cluster_.needs_login) queue({.op = zk::Op::kAuth});
     queue({.op = zk::Op::kSetWatches});
@@ -92,12 +89,11 @@ class ZooKeeperSession {
       // Leaves with requests in flight, which then race with the next connection's.
       if (rng_.chance(1, 40)) co_return;
       while (!calls_.empty()) {
-        auto receiving = host_.timer().timeoutAfter(kReplyTimeout, receive().promise());
-        const std::string packet = co_await kj::mv(receiving);
+        const std::string packet =
+            co_await host_.timer().timeoutAfter(kReplyTimeout, receive().promise());
         on_packet(packet);
       }
-      auto thinking = host_.think(milliseconds(rng_.chance(1, 20) ? 600 : 60));
-      const bool goes_on = co_await std::move(thinking);
+      const bool goes_on = co_await host_.think(milliseconds(rng_.chance(1, 20) ? 600 : 60));
       over_ = over_ || !goes_on || rng_.chance(1, 150);
       if (over_) co_return;
       if (host_.may_begin()) draw_pipeline();
@@ -105,8 +101,7 @@ class ZooKeeperSession {
   }
 
   rpc::Task<void> shake_hands(Host member) {
-    auto dialling = host_.dial(member);
-    stream_ = co_await kj::mv(dialling);
+    stream_ = co_await host_.dial(member);
     zk::JuteWriter out(output_);
     const std::size_t start = out.begin_buffer();
     out.int32(0).int64(static_cast<std::int64_t>(zxid_.value())).int32(kSessionTimeoutMs);
@@ -386,8 +381,7 @@ class ZooKeeperSession {
 
 rpc::Task<void> use_zookeeper(ClientHost& host, ZooKeeperCluster cluster) {
   while (true) {
-    auto thinking = host.think(milliseconds(100));
-    if (!co_await std::move(thinking)) break;
+    if (!co_await host.think(milliseconds(100))) break;
     // A session that began before access control would have no owner.
     if (cluster.needs_login && !host.truth().access_control) continue;
     auto session = kj::heap<ZooKeeperSession>(host, cluster);

@@ -35,7 +35,7 @@ interface WireTxn {
 }
 
 /** A client of one cluster. It belongs to the thread that created it, and its calls may overlap. */
-export class Client {
+export class Client implements AsyncDisposable {
   readonly #cluster: Cluster;
   readonly #sessions: Sessions;
   readonly #holds: Holds;
@@ -231,6 +231,10 @@ export class Client {
     this.#closing.abort(new CoordError("cancelled", "the client was closed"));
     const limit = within(this.#cluster.settings.timeout);
     return this.#closed ??= this.#sessions.close(limit).then(() => this.#cluster.close(limit));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   async #read<T>(path: string, { signal, ...query }: CallOptions & Fields, { bare = false } = {}): Promise<T> {

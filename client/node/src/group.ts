@@ -42,6 +42,10 @@ export class GroupView implements Group {
     this.view.close();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   async *[Symbol.asyncIterator](): AsyncGenerator<GroupWorker[], void, void> {
     // eslint-disable-next-line @typescript-eslint/no-unused-vars
     for await (const _ of this.view) yield this.workers();

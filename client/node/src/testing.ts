@@ -24,7 +24,7 @@ const WATCHDOG = 'while read line; do member=$line; done; [ -z "$member" ] || ki
 interface WireHolder { session: string; token?: WireInteger; delay_ms: number }
 
 /** A cluster of one member, on a free port of 127.0.0.1 and in a temporary directory. */
-export class Server {
+export class Server implements AsyncDisposable {
   readonly endpoint: string;
   readonly #directory = mkdtempSync(join(tmpdir(), "coord-"));
   readonly #watchdog = spawn("/bin/sh", ["-c", WATCHDOG, this.#directory],
@@ -129,6 +129,10 @@ export class Server {
       this.#watchdog.stdin.end();
       await bounded(once(this.#watchdog, "exit"), within(TIMEOUT_MS));
     })();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   #spawn(): ChildProcess {

@@ -231,7 +231,7 @@ export interface Update {
  * A local copy of a prefix. Reads send no request, and see one revision until the next `await`. They throw after
  * `close`, or after an error that waiting cannot mend. An iteration yields all keys first, and ends at `close`.
  */
-export interface View extends AsyncIterable<ViewUpdate> {
+export interface View extends AsyncIterable<ViewUpdate>, Disposable {
   /** False from when the view notices that it is cut off until it has caught up. It keeps its copy meanwhile. */
   readonly current: boolean;
   readonly revision: bigint;
@@ -250,7 +250,7 @@ export interface ViewUpdate {
 }
 
 /** A view of a group. An iteration yields the workers, and again after each change of them or of `current`. */
-export interface Group extends AsyncIterable<GroupWorker[]> {
+export interface Group extends AsyncIterable<GroupWorker[]>, Disposable {
   readonly current: boolean;
   /** The owner of the key's shard, if that has one. */
   ownerOf(key: Bytes): Owner | undefined;

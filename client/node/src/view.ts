@@ -149,6 +149,10 @@ export class CopyView implements View {
     this.#closed.abort(new CoordError("cancelled", "the view was closed"));
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   async *[Symbol.asyncIterator](): AsyncGenerator<ViewUpdate, void, void> {
     const { items, readers, news } = this.#copy, changed = new Map<string, Item | undefined>();
     for (const id of items.keys()) changed.set(id, undefined);

@@ -59,6 +59,29 @@ test("after its break the next holder starts at once, unless the hold has a dela
   await server.close();
 });
 
+test("`await using` closes a watch, a view, a group, a client and the server", async (key) => {
+  let endpoint;
+  {
+    await using server = await Server.start();
+    const client = server.client(TERMS), after = await client.put(key, "1") - 1n;
+    const watch = client.watch(key, { after }), view = await client.view(key), group = await client.group(key);
+    endpoint = server.endpoint;
+    await watch.next();
+    await client.put(key, "2");
+    for (const resource of [watch, view, group]) {
+      await using _ = resource;  // eslint-disable-line no-unused-vars
+    }
+    assert.deepEqual([(await watch.next()).done, view.current, group.current], [true, false, false]);
+    await assert.rejects(async () => {
+      await using used = client;
+      throw new Error((await used.get(key)).value);
+    }, { message: "2" });
+    assert.deepEqual((await api("GET", "leases", endpoint)).leases, []);
+    await assert.rejects(client.get(key), { code: "cancelled" });
+  }
+  assert.ok(isClean() && await isDown(endpoint));
+});
+
 test("an outage keeps the data and the endpoint, also if its action fails", async (key) => {
   const server = await Server.start(), client = server.client(TERMS);
   await client.put(key, "1");

@@ -1,7 +1,6 @@
 package coord_test
 
 import (
-	"encoding/json"
 	"errors"
 	"testing"
 	"time"
@@ -9,15 +8,21 @@ import (
 	"coord.example/coord.git/client/go"
 )
 
-// remaining returns the rest of a key's TTL, or 0 if it has none.
-func remaining(key string) time.Duration {
-	var page struct {
-		Items []struct {
-			Ms int64 `json:"remaining_ms"`
-		}
+func TestRemaining_IsInEveryRead_ButNotInAView(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	const key = "expiry/remaining"
+	must(client.Put(ctx, key, nil, coord.WithTTL(time.Hour)))
+	for _, read := range []coord.KeyValue{
+		must(client.Get(ctx, key)).KeyValue,                   // from the headers
+		must(client.Get(ctx, key, coord.KeysOnly())).KeyValue, // by encoding/json
+		must(client.List(ctx, coord.Key(key))).Items[0],       // by the scanner
+	} {
+		equal(t, read.Remaining.Round(10*time.Minute), time.Hour)
 	}
-	must(0, json.Unmarshal([]byte(ask("GET", "kv/"+key+"?prefix")), &page))
-	return time.Duration(page.Items[0].Ms) * time.Millisecond
+	view := must(client.View(ctx, key))
+	defer view.Close()
+	equal(t, must(view.Get(key)).Remaining, 0)
 }
 
 func TestKey_WithATTL_KeepsItThroughAPut_OnlyOnRequest(t *testing.T) {
@@ -34,11 +39,11 @@ func TestKey_WithATTL_KeepsItThroughAPut_OnlyOnRequest(t *testing.T) {
 	must(client.Increment(ctx, key, 1, coord.WithTTL(time.Hour), coord.Guard(lock)))
 	must(client.Put(ctx, key, []byte("5"), coord.KeepLease()))
 	sum := must(client.Increment(ctx, key, 1, coord.WithTTL(24*time.Hour)))
-	if left := remaining(key); sum != 6 || left < 30*time.Minute || left > time.Hour {
+	if left := must(client.Get(ctx, key)).Remaining; sum != 6 || left < 30*time.Minute || left > time.Hour {
 		t.Fatalf("the counter is %d, with %v left", sum, left)
 	}
 	must(client.Put(ctx, key, nil))
-	if left := remaining(key); left != 0 {
+	if left := must(client.Get(ctx, key)).Remaining; left != 0 {
 		t.Fatalf("%v left after a plain put", left)
 	}
 	must(client.Delete(ctx, key))
@@ -50,7 +55,7 @@ func TestIncrement_KeepsATTL_UnlikeACompareAndSwap(t *testing.T) {
 	const key = "expiry/plain"
 	equal(t, must(client.Increment(ctx, key, 2)), 2) // a missing key
 	equal(t, must(client.Increment(ctx, key, 2)), 4)
-	equal(t, remaining(key), 0)
+	equal(t, must(client.Get(ctx, key)).Remaining, 0)
 	for i, write := range []coord.Txn{
 		{Then: []coord.Op{coord.OpIncrement(key, 1)}},
 		{If: []coord.Condition{coord.Value(key, "=", []byte("7"))}, Then: []coord.Op{coord.OpPut(key, nil)}}, // a cas
@@ -58,9 +63,9 @@ func TestIncrement_KeepsATTL_UnlikeACompareAndSwap(t *testing.T) {
 		must(client.Put(ctx, key, []byte("5"), coord.WithTTL(time.Hour)))
 		equal(t, must(client.Increment(ctx, key, 1)), 6)
 		equal(t, must(client.Increment(ctx, key, 1, coord.Guard(must(client.Lock(ctx, key, coord.Shared()))))), 7)
-		equal(t, remaining(key) > 30*time.Minute, true)
+		equal(t, must(client.Get(ctx, key)).Remaining > 30*time.Minute, true)
 		must(client.Txn(ctx, write))
-		equal(t, remaining(key) > 0, i == 0)
+		equal(t, must(client.Get(ctx, key)).Remaining > 0, i == 0)
 	}
 }
 
@@ -72,7 +77,7 @@ func TestRateLimit_EndsItsWindow_AfterAnyIncrement(t *testing.T) {
 	equal(t, must(client.Increment(ctx, key, 5)), 6)
 	equal(t, must(client.Increment(ctx, key, -1, coord.KeepLease())), 5)
 	equal(t, must(client.Increment(ctx, key, 1, coord.WithTTL(time.Hour))), 6)
-	equal(t, remaining(key) > 30*time.Minute, true)
+	equal(t, must(client.Get(ctx, key)).Remaining > 30*time.Minute, true)
 	must(client.Delete(ctx, key))
 	matches(t, failure(client.Increment(ctx, key, -1, coord.KeepLease())), coord.ErrKeyNotFound) // a late refund
 }

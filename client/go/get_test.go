@@ -64,7 +64,9 @@ func TestGet_NeedsNoJSON_AndEqualsAList(t *testing.T) {
 		must(reference.Put(ctx, "later", nil))
 		for _, options := range [][]coord.Option{nil, {coord.Stale()}, {coord.MaxStaleness(time.Minute)}, {coord.AtRevision(first)}} {
 			list := must(reference.List(ctx, coord.Key(key), options...))
-			equal(t, must(client.Get(ctx, key, options...)), coord.GetResult{KeyValue: list.Items[0], Revision: list.Revision})
+			got := must(client.Get(ctx, key, options...))
+			got.Remaining = list.Items[0].Remaining // it differs from read to read
+			equal(t, got, coord.GetResult{KeyValue: list.Items[0], Revision: list.Revision})
 		}
 		var missing *coord.Error
 		equal(t, errors.As(failure(client.Get(ctx, key, coord.AtRevision(first-1))), &missing), true)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 )
 
 // A KeyValue is a key at one revision.
@@ -12,8 +13,9 @@ type KeyValue struct {
 	Value          []byte
 	CreateRevision uint64
 	ModRevision    uint64
-	Version        uint64  // 1 when the key is created
-	Lease          LeaseID // 0 without one
+	Version        uint64        // 1 when the key is created
+	Lease          LeaseID       // 0 without one
+	Remaining      time.Duration `json:",omitempty"` // of the key's own TTL; 0 without one, and in a watch or view
 }
 
 // A GetResult is a key, and the revision at which it was read.
@@ -174,13 +176,15 @@ type item struct {
 	ModRevision    uint64 `json:"mod_revision"`
 	Version        uint64
 	Lease          LeaseID
+	RemainingMs    uint64 `json:"remaining_ms"`
 }
 
 func (i *item) keyValue() *KeyValue {
 	if i == nil {
 		return nil
 	}
-	return &KeyValue{string(i.Key), []byte(i.Value), i.CreateRevision, i.ModRevision, i.Version, i.Lease}
+	return &KeyValue{string(i.Key), []byte(i.Value), i.CreateRevision, i.ModRevision, i.Version, i.Lease,
+		time.Duration(i.RemainingMs) * time.Millisecond}
 }
 
 func keyValues(items []item) (all []KeyValue) {

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -50,9 +51,11 @@ func (s *scanner) keyValue() KeyValue {
 		value = `""`
 	}
 	found := KeyValue{string(s.blob(key)), s.blob(value), s.number(`,"mod_revision":`), s.number(`,"version":`),
-		s.number(`,"lease":"`), LeaseID(s.number(`"`))}
+		s.number(`,"lease":"`), LeaseID(s.number(`"`)), 0}
 	if s.take(`,"remaining_ms":`) {
-		s.rest = strings.TrimLeft(s.rest, "0123456789")
+		after := strings.TrimLeft(s.rest, "0123456789") // a comma or a brace may follow
+		ms, err := strconv.ParseUint(s.rest[:len(s.rest)-len(after)], 10, 64)
+		found.Remaining, s.rest, s.failed = time.Duration(ms)*time.Millisecond, after, s.failed || err != nil
 	}
 	return found
 }

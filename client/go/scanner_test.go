@@ -35,7 +35,7 @@ func randomFields(random *rand.Rand) string {
 	}
 	return fmt.Sprintf(`"key":%s%s%s,"mod_revision":%d,"version":%s,"lease":%s%s`, blob(), pick(`,"value":`+blob(), ""),
 		pick(`,"create_revision":3`, "", `,"new":"","create_revision":3`), random.Uint64(), pick("4", " 4", "-4"),
-		pick(`"18446744073709551615"`, "5"), pick("", `,"remaining_ms":9`, `,"new":{"key":"}"}`))
+		pick(`"18446744073709551615"`, "5"), pick("", `,"remaining_ms":9`, `,"remaining_ms": 9`, `,"new":{"key":"}"}`))
 }
 
 func TestListsAndEvents_AreRead_AsEncodingJSONWould(t *testing.T) {

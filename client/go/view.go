@@ -191,7 +191,7 @@ func (v *View) apply(update Update, current bool) {
 		if e.Deleted {
 			v.set(e.Key, nil)
 		} else {
-			v.set(e.Key, &item{blob(e.Key), blob(e.Value), e.CreateRevision, e.ModRevision, e.Version, e.Lease})
+			v.set(e.Key, &item{blob(e.Key), blob(e.Value), e.CreateRevision, e.ModRevision, e.Version, e.Lease, 0})
 		}
 	}
 	v.revision, v.current = update.Revision, current

@@ -161,6 +161,7 @@ func decodeBare(response *http.Response, body []byte, revision uint64, found *Ke
 	found.CreateRevision = number(header.Get("Coord-Create-Revision"))
 	found.ModRevision = number(strings.Trim(header.Get("Etag"), `W/"`)) // a proxy may weaken the tag
 	found.Lease = LeaseID(number("0" + header.Get("Coord-Lease")))      // absent without a lease
+	found.Remaining = time.Duration(number("0"+header.Get("Coord-Remaining-Ms"))) * time.Millisecond
 	return intact && found.CreateRevision <= found.ModRevision && found.ModRevision <= revision
 }
 

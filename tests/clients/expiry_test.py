@@ -74,7 +74,9 @@ class Expiry(unittest.TestCase):
             self.assertEqual(client.get("n").lease, options.get("lease", 0))
         self.assertIn("Coord-Remaining-Ms", self.cluster.members[0].served("GET", "/v1/kv/n").headers)
         item = client.get("n")
-        self.assertEqual(coord.Item(*dataclasses.astuple(item)), item)
+        self.assertGreater(dataclasses.asdict(item)["remaining"], 0)
+        self.assertEqual(dataclasses.replace(item, value=b"").remaining, item.remaining)
+        self.assertEqual({dataclasses.replace(item, remaining=None)}, {item})
         with client.view("n") as view:
             self.assertIsNone(view.snapshot["n"].remaining)
         client.increment("full/a", ttl=HOUR)

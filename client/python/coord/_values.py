@@ -3,9 +3,9 @@
 import base64
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Any, ClassVar
+from typing import Any
 
 from ._errors import invalid
 
@@ -23,9 +23,9 @@ class Item:
     mod_revision: int
     version: int
     lease: int  # 0: none
-    # Seconds left of the key's own TTL. None without one, and in a watch or view. It differs from read to read, so it
-    # is not a field: comparisons, astuple() and asdict() leave it out.
-    remaining: ClassVar[float | None] = None
+    # Seconds left of the key's own TTL. None without one, and in a watch or view. It differs from read to read, so
+    # comparisons leave it out.
+    remaining: float | None = field(default=None, kw_only=True, compare=False)
 
     @property
     def text(self) -> str:
@@ -159,10 +159,7 @@ def _read_fields(json: Json) -> tuple[str, bytes, int, int, int, int]:
 
 
 def read_item(json: Json) -> Item:
-    item = Item(*_read_fields(json))
-    if json.get("remaining_ms"):
-        object.__setattr__(item, "remaining", int(json["remaining_ms"]) / 1000)
-    return item
+    return Item(*_read_fields(json), remaining=int(json.get("remaining_ms", 0)) / 1000 or None)
 
 
 def read_event(json: Json) -> Event:

@@ -69,8 +69,8 @@ class _Copy:
         try:
             if self._needs_list:
                 page = await list_keys(core, self._subject.key)
-                # replace() drops the time left, which would never count down.
-                items = {item.key: replace(item) if item.remaining else item for item in page}
+                # The time left would never count down.
+                items = {item.key: replace(item, remaining=None) if item.remaining else item for item in page}
                 snapshot, self._needs_list = Snapshot(items, page.revision), False
             elif current:
                 snapshot = await self._next(core, snapshot, wait=True)

@@ -17,13 +17,13 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends ca-certificates git
           git config --system --add safe.directory '*'
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag names this version
         run: grep -F "project(coord VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
       - name: Install micromamba
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -31,7 +31,7 @@ jobs:
         run: .ci/toolchain && echo "$PWD/build/toolchain/bin" >>"$GITHUB_PATH"
       - name: Make the programs, packages, clients and site
         run: service/packaging/release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: coord-${{ github.ref_name }}
           path: build/dist
@@ -40,7 +40,7 @@ jobs:
   # Only this job may write, and it runs none of the build's downloads. The runner has gh, Buildah and Helm.
   publish:
     needs: release
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-latest
     permissions:
       contents: write
       packages: write
@@ -48,10 +48,10 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       REGISTRY: ${{ vars.REGISTRY }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: coord-${{ github.ref_name }}
           path: build/dist

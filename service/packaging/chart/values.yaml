@@ -39,7 +39,7 @@ auth:
   # Of signed tokens. Each has a `name`, and the `url` from which a CronJob refreshes its keys, with an optional
   # `schedule` and `audience`. Or it has fixed `keys`: a JWKS, in any form of tls.clientCa.
   issuers: []
-  downloadImage: curlimages/curl:8.11.1  # for that CronJob; needs sh, sed and curl
+  downloadImage: curlimages/curl:8.24.0  # for that CronJob; needs sh, sed and curl
   audience: coord  # that those tokens must name
 
 backup:

@@ -14,7 +14,7 @@ template:
     restartPolicy: OnFailure
     initContainers:
       - name: download
-        image: {{ $top.Values.auth.downloadImage | default "curlimages/curl:8.11.1" | quote }}
+        image: {{ $top.Values.auth.downloadImage | default "curlimages/curl:8.24.0" | quote }}
         {{- include "coord.restricted" $top | nindent 8 }}
         resources: {requests: {cpu: 50m, memory: 32Mi}, limits: {memory: 64Mi}}
         command:

@@ -10,12 +10,12 @@ export default [
   { languageOptions: { globals: readonly(Object.getOwnPropertyNames(globalThis)) } }, // those of this Node.js
   { files: ["**/*.js", "**/*.cjs"], languageOptions: { sourceType: "commonjs", globals: readonly(["__dirname"]) } },
   // tsc checks the console's names, and knows those of a browser.
-  { files: ["service/http/console/*.js"], languageOptions: { sourceType: "module" }, rules: { "no-undef": "off" } },
+  { files: ["service/console/*.js"], languageOptions: { sourceType: "module" }, rules: { "no-undef": "off" } },
 
   // Exemptions, each for one file.
-  { files: ["service/http/console/access.js"], rules: { "max-len": "off" } },
-  { files: ["service/http/console/bytes.js"], rules: { "no-control-regex": "off" } },
-  { files: ["service/http/console/json.js"], rules: { "no-control-regex": "off" } },
+  { files: ["service/console/access.js"], rules: { "max-len": "off" } },
+  { files: ["service/console/bytes.js"], rules: { "no-control-regex": "off" } },
+  { files: ["service/console/json.js"], rules: { "no-control-regex": "off" } },
   // It shares its globals with the theme and the browser.
   { files: ["service/packaging/site/theme/search.js"], rules: { "no-undef": "off", "no-unused-vars": "off" } },
 ];

@@ -46,7 +46,7 @@ struct PeerIdentity {
   initialCluster @7 :Text;    # the initial members as NAME=HOST:PORT,...; empty: it joined later
   level @8 :UInt16;           # the highest feature level that it supports; 0 means 1
 
-  # For first starts: see service/server/membership/first_start.h.
+  # For first starts: see service/membership/first_start.h.
   origin @9 :UInt64;          # the id that follows from its member list and backup
   vote @10 :UInt64;           # the cluster id that it has voted for; 0: none
   waitsFor @11 :Text;         # human-readable: why its first start is not complete

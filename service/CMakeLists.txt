@@ -14,9 +14,14 @@ add_subdirectory(http)
 add_subdirectory(etcd)
 add_subdirectory(zookeeper)
 add_subdirectory(metrics)
+add_subdirectory(settings)
+add_subdirectory(tls)
+add_subdirectory(disk)
+add_subdirectory(membership)
 add_subdirectory(server)
 add_subdirectory(backup)
-coord_optimize_little(service_directory service_metrics service_zookeeper_words)
+coord_optimize_little(service_directory service_membership service_metrics service_settings
+                      service_settings_file service_tls service_zookeeper_words)
 
 # A new kind of write must not compile without its cases: see api/writes/plan.cc.
 set_property(TARGET service_admission service_api service_state APPEND

@@ -42,7 +42,8 @@ coord_compile_together(io_tests schema_rpc_test schema_rpc_threads_test raft_tra
 coord_compile_together(raft_tests raft_core_test raft_node_test raft_node_cluster_test sim_test replica_test)
 coord_compile_together(state_tests store_test migration_test state_test)
 coord_compile_together(member_tests admission_test health_test metrics_test upkeep_test watch_test service_auth_test)
-coord_compile_together(server_tests coordd_test zookeeper_import_test service_server_test backup_test)
+coord_compile_together(server_tests coordd_test zookeeper_import_test service_server_test service_settings_test
+                       service_tls_test service_disk_test service_membership_test backup_test)
 coord_compile_together(protocol_tests service_http_test service_etcd_test)
 coord_compile_together(api_tests fuzz_mutation_test service_frontend_test service_api_test)
 coord_compile_together(client_tests client_test client_threads_test)

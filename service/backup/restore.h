@@ -15,7 +15,7 @@
 // history stays, and the revisions continue without a gap.
 //
 // A restored directory is blank: its member makes a first start
-// (service/server/membership/first_start.h), which settles the cluster's id. The id in the identity
+// (service/membership/first_start.h), which settles the cluster's id. The id in the identity
 // is only the origin, which is the same for all members that may found the cluster together.
 #pragma once
 

@@ -1,5 +1,5 @@
 file(GLOB embedded RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS
-     console/*.html console/*.js console/*.css console/*.svg)
+     ../console/*.html ../console/*.js ../console/*.css ../console/*.svg)
 list(APPEND embedded openapi.json)
 list(JOIN embedded "," embedded_names)
 set(embedded_source ${CMAKE_CURRENT_BINARY_DIR}/embedded_files.cc)

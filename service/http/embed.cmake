@@ -1,11 +1,12 @@
 # cmake -DFILES=a,b -DOUTPUT=file.cc -P embed.cmake: writes the source that defines embedded_files()
-# (files.h). FILES are relative to this folder.
+# (files.h). FILES are relative to this folder, and their names lose a leading "../".
 string(REPLACE "," ";" names "${FILES}")
 set(arrays "")
 set(entries "")
 set(number 0)
 foreach(name IN LISTS names)
   set(path "${CMAKE_CURRENT_LIST_DIR}/${name}")
+  string(REPLACE "../" "" name "${name}")
   file(READ "${path}" hex HEX)
   file(SIZE "${path}" size)
   file(SHA256 "${path}" hash)

@@ -11,8 +11,8 @@
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
 #include "service/api/observer.h"
+#include "service/membership/local_membership.h"
 #include "service/server/key_counter.h"
-#include "service/server/membership/local_membership.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -13,7 +13,7 @@
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/etcd/grpc/server.h"
-#include "service/server/membership/peer_health.h"
+#include "service/membership/peer_health.h"
 #include "service/zookeeper/server.h"
 
 namespace coord::service {

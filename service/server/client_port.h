@@ -17,8 +17,8 @@
 #include "schema/rpc/task.h"
 #include "service/api/endpoint.h"
 #include "service/http/server.h"
-#include "service/server/member_tls.h"
-#include "service/server/resource_limits.h"
+#include "service/settings/resource_limits.h"
+#include "service/tls/member_tls.h"
 
 namespace coord::service {
 

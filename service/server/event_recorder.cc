@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/server/config/config.h"
-#include "service/server/membership/peer_health.h"
+#include "service/membership/peer_health.h"
+#include "service/settings/config.h"
 
 namespace coord::service {
 

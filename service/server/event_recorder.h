@@ -16,9 +16,9 @@
 
 #include "service/api/context.h"
 #include "service/directory/data_directory.h"
-#include "service/server/disk/disk_space.h"
-#include "service/server/member_tls.h"
+#include "service/disk/disk_space.h"
 #include "service/store/worker.h"
+#include "service/tls/member_tls.h"
 
 namespace coord::service {
 

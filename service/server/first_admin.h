@@ -4,7 +4,7 @@
 #include <kj/async.h>
 
 #include "service/api/context.h"
-#include "service/server/config/config.h"
+#include "service/settings/config.h"
 
 namespace coord::service {
 

@@ -20,7 +20,7 @@
 #include "raft/storage/file_in_use.h"
 #include "service/directory/anchor.h"
 #include "service/server/log/logging.h"
-#include "service/server/resource_limits.h"
+#include "service/settings/resource_limits.h"
 
 namespace coord::service {
 

@@ -27,15 +27,15 @@
 #include "schema/rpc/loop.h"
 #include "schema/rpc/secret_text.h"
 #include "service/directory/anchor.h"
+#include "service/disk/ballast.h"
 #include "service/etcd/command/command.h"
-#include "service/server/config/config.h"
-#include "service/server/config/preflight.h"
-#include "service/server/disk/ballast.h"
+#include "service/server/applicant.h"
 #include "service/server/lifecycle.h"
 #include "service/server/log/logging.h"
-#include "service/server/membership/applicant.h"
-#include "service/server/resource_limits.h"
+#include "service/server/preflight.h"
 #include "service/server/server.h"
+#include "service/settings/config.h"
+#include "service/settings/resource_limits.h"
 
 #ifndef COORD_FAST_MALLOC
 // jemalloc's settings, if it is linked. It returns freed memory within ten seconds, but without a

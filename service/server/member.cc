@@ -20,12 +20,12 @@
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
 #include "service/etcd/handlers/locks_queue.h"
-#include "service/server/config/addresses.h"
-#include "service/server/config/initial_cluster.h"
 #include "service/server/first_admin.h"
 #include "service/server/lifecycle.h"
-#include "service/server/resource_limits.h"
 #include "service/server/zookeeper_monitoring.h"
+#include "service/settings/addresses.h"
+#include "service/settings/initial_cluster.h"
+#include "service/settings/resource_limits.h"
 
 namespace coord::service {
 

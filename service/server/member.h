@@ -21,31 +21,31 @@
 #include "schema/rpc/loop.h"
 #include "service/api/context.h"
 #include "service/directory/data_directory.h"
+#include "service/disk/checkpoints.h"
+#include "service/disk/disk_policy.h"
+#include "service/disk/disk_space.h"
+#include "service/disk/full_follower.h"
+#include "service/disk/scrubber.h"
+#include "service/disk/state_snapshots.h"
+#include "service/disk/storage.h"
 #include "service/http/server.h"
+#include "service/membership/incarnations.h"
+#include "service/membership/local_membership.h"
+#include "service/membership/peer_contact.h"
+#include "service/membership/peer_health.h"
+#include "service/membership/roster.h"
 #include "service/replica/digest_checker.h"
 #include "service/server/adapters.h"
 #include "service/server/client_port.h"
-#include "service/server/config/cluster_settings.h"
-#include "service/server/config/config.h"
-#include "service/server/disk/checkpoints.h"
-#include "service/server/disk/disk_policy.h"
-#include "service/server/disk/disk_space.h"
-#include "service/server/disk/full_follower.h"
-#include "service/server/disk/scrubber.h"
-#include "service/server/disk/state_snapshots.h"
-#include "service/server/disk/storage.h"
 #include "service/server/event_recorder.h"
 #include "service/server/key_counter.h"
 #include "service/server/log/logging.h"
 #include "service/server/loop_timing.h"
-#include "service/server/member_tls.h"
-#include "service/server/membership/incarnations.h"
-#include "service/server/membership/local_membership.h"
-#include "service/server/membership/peer_contact.h"
-#include "service/server/membership/peer_health.h"
-#include "service/server/membership/roster.h"
 #include "service/server/monitoring.h"
+#include "service/settings/cluster_settings.h"
+#include "service/settings/config.h"
 #include "service/store/worker.h"
+#include "service/tls/member_tls.h"
 
 namespace coord::service {
 
@@ -80,39 +80,24 @@ struct MemberEnvironment {
 MemberEnvironment real_environment(rpc::Loop& loop);
 
 // The resources that a Member is constructed from. All steps that can fail happen before that.
-struct MemberParts {
+struct MemberParts : MemberStorage {
   kj::Own<kj::ConnectionReceiver> clients;
   kj::Own<kj::ConnectionReceiver> peers;
   std::vector<ExtraPort> extra_ports;
   std::shared_ptr<MemberTls> tls;  // null if the configuration has no TLS
   raft::Configuration configuration;
-  std::filesystem::path data_directory;  // this and the next four are anchored (anchor.h)
-  std::filesystem::path log_directory;
-  std::filesystem::path state_directory;
-  std::filesystem::path snapshot_directory;
-  std::filesystem::path event_file;  // empty: events do not survive a restart
-
-  OpenDatabase open_state;  // for the database that is built from a received snapshot
+  std::filesystem::path snapshot_directory;  // this and the next are anchored (anchor.h)
+  std::filesystem::path event_file;          // empty: events do not survive a restart
   // Like MemberEnvironment::run, for the log.
   raft::LogWriter::Run run_log = {};
 
-  std::unique_ptr<LogFiles> files;  // null if the caller owns the log's file system
-  std::unique_ptr<raft::FileSystem> state_files;
-  std::unique_ptr<raft::Log> log;
-  std::unique_ptr<Store> store;
   std::unique_ptr<Observers> observers;
   std::unique_ptr<State> state;
-  raft::Restored restored;
   Incarnations::Known incarnations;
   // The system chose the peer port, so no cluster knows it.
   bool has_new_peer_address = false;
-  DiskBudget shares;
   std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };
-
-// Opens the log and the state, and checks that they are consistent.
-[[nodiscard]] Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self,
-                                  MemberParts& parts);
 
 http::Options http_options(const ServerConfig& config);
 

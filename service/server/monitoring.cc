@@ -1,6 +1,6 @@
 #include "service/server/monitoring.h"
 
-#include "service/server/config/initial_cluster.h"
+#include "service/settings/initial_cluster.h"
 
 #include <spdlog/spdlog.h>
 
@@ -23,10 +23,10 @@
 #include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
 #include "service/metrics/process.h"
-#include "service/server/config/config.h"
 #include "service/server/etcd_metrics.h"
 #include "service/server/log/logging.h"
 #include "service/server/zookeeper_monitoring.h"
+#include "service/settings/config.h"
 #include "service/state/access/access_control.h"
 #include "service/state/groups/groups.h"
 #include "service/state/locks/jobs.h"

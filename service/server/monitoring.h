@@ -12,15 +12,15 @@
 #include "raft/node/durable_log.h"
 #include "raft/transport/transport.h"
 #include "service/api/context.h"
+#include "service/disk/disk_space.h"
+#include "service/disk/scrubber.h"
+#include "service/membership/local_membership.h"
+#include "service/membership/roster.h"
 #include "service/server/client_port.h"
-#include "service/server/disk/disk_space.h"
-#include "service/server/disk/scrubber.h"
 #include "service/server/key_counter.h"
 #include "service/server/loop_timing.h"
-#include "service/server/membership/local_membership.h"
-#include "service/server/membership/roster.h"
-#include "service/server/tls_trial.h"
 #include "service/store/store.h"
+#include "service/tls/tls_trial.h"
 
 namespace coord::service {
 

@@ -17,20 +17,20 @@
 #include "service/directory/member_files.h"
 #include "service/directory/random.h"
 #include "service/etcd/command/command.h"
-#include "service/server/config/cluster_settings.h"
-#include "service/server/config/initial_cluster.h"
-#include "service/server/config/preflight.h"
+#include "service/membership/first_start.h"
+#include "service/membership/join.h"
+#include "service/membership/peer_health.h"
+#include "service/membership/rebuild.h"
+#include "service/membership/reserved_place.h"
+#include "service/server/applicant.h"
 #include "service/server/lifecycle.h"
 #include "service/server/member.h"
-#include "service/server/member_tls.h"
-#include "service/server/membership/applicant.h"
-#include "service/server/membership/first_start.h"
-#include "service/server/membership/join.h"
-#include "service/server/membership/peer_health.h"
-#include "service/server/membership/rebuild.h"
-#include "service/server/membership/reserved_place.h"
-#include "service/server/resource_limits.h"
+#include "service/server/preflight.h"
+#include "service/settings/cluster_settings.h"
+#include "service/settings/initial_cluster.h"
+#include "service/settings/resource_limits.h"
 #include "service/store/lmdb/lmdb_database.h"
+#include "service/tls/member_tls.h"
 
 namespace coord::service {
 
@@ -242,6 +242,19 @@ bool has_no_raft_state(const raft::Restored& restored) {
          restored.applied == raft::LogId{};
 }
 
+// The configuration in effect at the state's last applied entry.
+Result<raft::Configuration> configuration_of(const State& state,
+                                             const raft::Configuration& initial) {
+  const auto applied = state.configuration();
+  if (!applied) return initial;
+  auto configuration = raft::decode_configuration(applied->payload.span());
+  if (!configuration) {
+    return make_error(ErrorCode::kCorrupt, "the state holds an unreadable configuration, of {}",
+                      applied->at);
+  }
+  return std::move(*configuration);
+}
+
 Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfig& config,
                                               const DataDirectory& data, const Identity& identity) {
   std::optional<MemberParts> parts(std::in_place);
@@ -251,9 +264,19 @@ Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfi
   parts->state_directory = data.anchored(data.state());
   parts->snapshot_directory = data.anchored(data.snapshot());
   parts->event_file = data.anchored(data.events());
-  if (Status status = open_storage(loop, identity.cluster, identity.member, *parts); !status.ok()) {
-    return status.error();
+  const Status opened = open_storage(loop, identity.cluster, identity.member, die, *parts);
+  if (!opened.ok()) return opened.error();
+
+  parts->observers = std::make_unique<Observers>();
+  parts->state = std::make_unique<State>(*parts->store, *parts->observers);
+  if (parts->state->position().applied != parts->restored.applied) {
+    return make_error(ErrorCode::kCorrupt, "{} has records of entry {} in a checkpoint of entry {}",
+                      parts->store->data_file().string(), parts->state->position().applied,
+                      parts->restored.applied);
   }
+  auto configuration = configuration_of(*parts->state, parts->configuration);
+  if (!configuration) return configuration.error();
+  parts->restored.configuration = std::move(*configuration);
   return parts;
 }
 

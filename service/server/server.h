@@ -8,7 +8,7 @@
 
 #include "raft/base/result.h"
 #include "schema/rpc/loop.h"
-#include "service/server/config/config.h"
+#include "service/settings/config.h"
 
 namespace coord::service {
 

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "service/metrics/exposition.h"
-#include "service/server/config/config.h"
 #include "service/server/monitoring.h"
+#include "service/settings/config.h"
 #include "service/zookeeper/words/words.h"
 
 namespace coord::service {

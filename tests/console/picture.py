@@ -16,4 +16,4 @@ with running():
     browser.find("a.node .usage")
     picture = browser.picture("light")
     assert len(picture) < 100_000, f"the picture has {len(picture)} bytes"
-    (ROOT / "service/http/console/picture.png").write_bytes(picture)
+    (ROOT / "service/console/picture.png").write_bytes(picture)

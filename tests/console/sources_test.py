@@ -7,7 +7,7 @@ import sys
 import node_package
 from harness import ROOT, skip
 
-CONSOLE = ROOT / "service/http/console"
+CONSOLE = ROOT / "service/console"
 BYTES_MAX = 212 * 1024
 
 

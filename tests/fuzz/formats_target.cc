@@ -8,7 +8,7 @@
 #include "service/backup/archive/format.h"
 #include "service/backup/backup_file.h"
 #include "service/directory/data_directory.h"
-#include "service/server/membership/incarnations.h"
+#include "service/membership/incarnations.h"
 #include "service/state/access/accounts.h"
 #include "service/state/encoding.h"
 #include "service/state/locks/job_records.h"

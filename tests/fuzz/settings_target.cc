@@ -2,10 +2,10 @@
 #include "raft/base/ascii.h"
 #include "raft/base/text.h"
 #include "service/etcd/command/command.h"
-#include "service/server/config/cluster_file.h"
-#include "service/server/config/cluster_settings.h"
-#include "service/server/config/config.h"
-#include "service/server/config/settings.h"
+#include "service/settings/cluster_file.h"
+#include "service/settings/cluster_settings.h"
+#include "service/settings/config.h"
+#include "service/settings/settings.h"
 #include "tests/fuzz/parsers.h"
 
 namespace coord::fuzz {

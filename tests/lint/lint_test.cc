@@ -91,6 +91,15 @@ TEST(IncludeRule, CoordctlAndTheFileFormats_IncludeNoFrontEnd) {
   }
 }
 
+TEST(IncludeRule, NoOtherFolderOfTheService_IncludesTheServer) {
+  for (const auto& entry : fs::directory_iterator(kRoot / "service")) {
+    const std::string folder = entry.path().filename();
+    if (folder == "server" || !fs::exists(entry.path() / "CMakeLists.txt")) continue;
+    const std::string path = "service/" + folder + "/a.cc";
+    EXPECT_EQ(check_includes(path, "#include \"service/server/member.h\"").size(), 1u) << path;
+  }
+}
+
 TEST(IncludeRule, ForbiddenPackage_IsFound) {
   EXPECT_EQ(check_includes("raft/core/a.cc", "#include <kj/async.h>\n").size(), 1u);
   EXPECT_EQ(check_includes("raft/node/a.h", "  #  include <asio/io_context.hpp>\n").size(), 1u);

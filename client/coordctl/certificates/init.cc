@@ -22,7 +22,7 @@
 #include "raft/base/limits.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/directory/member_list.h"
-#include "service/server/config/settings_file.h"
+#include "service/settings/settings_file.h"
 
 namespace coord::ctl {
 

@@ -44,7 +44,7 @@ struct MeteredLink final : ClientLink {
   bool has_other_login = false;                  // it has logged in without its certificate
   bool was_refused = false;                      // its certificate has failed to log in
   bool is_queued = false;                        // it waits for its turn to reconnect
-  bool has_ended = false;             // its login has, and it waits for its turn to close
+  bool has_ended = false;             // its login has ended, and it is queued for closing
   std::uint32_t changing_rights = 0;  // its calls of Auth.change in progress
 
   ~MeteredLink() noexcept {}

@@ -1,5 +1,5 @@
 // Changes and reports the settings that the cluster has for all members. What they mean is the
-// server's business: see server/config/cluster_settings.h.
+// server's business: see settings/cluster_settings.h.
 #include <capnp/message.h>
 #include <fmt/format.h>
 

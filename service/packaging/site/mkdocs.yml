@@ -102,19 +102,23 @@ nav:
           - service/auth/README.md
           - service/backup/README.md
           - service/admission/README.md
+          - service/console/README.md
           - service/directory/README.md
+          - service/disk/README.md
           - service/etcd/README.md
           - service/frontend/README.md
           - service/health/README.md
           - service/http/README.md
-          - service/http/console/README.md
+          - service/membership/README.md
           - service/metrics/README.md
           - service/migration/README.md
           - service/packaging/monitoring/README.md
           - service/replica/README.md
           - service/server/README.md
+          - service/settings/README.md
           - service/state/README.md
           - service/store/README.md
+          - service/tls/README.md
           - service/upkeep/README.md
           - service/watch/README.md
           - service/zookeeper/README.md

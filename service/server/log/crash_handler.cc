@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "service/directory/data_directory.h"
-#include "service/server/disk/ballast.h"
+#include "service/disk/ballast.h"
 
 namespace coord::service {
 

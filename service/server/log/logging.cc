@@ -14,9 +14,9 @@
 
 #include "raft/base/json_writer.h"
 #include "service/directory/anchor.h"
-#include "service/server/config/settings.h"
 #include "service/server/log/crash_handler.h"
 #include "service/server/log/log_queue.h"
+#include "service/settings/settings.h"
 
 namespace coord::service {
 

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "raft/base/result.h"
-#include "service/server/config/config.h"
+#include "service/settings/config.h"
 
 namespace coord::service {
 

@@ -4,8 +4,8 @@
 
 #include "raft/base/check.h"
 #include "service/directory/backup_label.h"
-#include "service/server/config/cluster_file.h"
-#include "service/server/membership/applicant.h"
+#include "service/server/applicant.h"
+#include "service/settings/cluster_file.h"
 #include "service/store/snapshot.h"
 #include "service/watch/watcher.h"
 #include "tests/raft/storage/borrowed_file_system.h"

@@ -6,6 +6,7 @@ coord_library(
     activity/report.cc
     codec.cc
     context.cc
+    direct_endpoint.cc
     drain.cc
     users/evict.cc
     forward.cc

@@ -10,11 +10,9 @@
 #include "service/api/calls.h"
 #include "service/api/tree/hub.h"
 #include "service/api/users/certificate_logins.h"
-#include "service/api/writes/releases.h"
 #include "service/api/writes/stored_reads.h"
 #include "service/auth/issuers.h"
 #include "service/auth/sasl/sasl.h"
-#include "service/state/locks/jobs.h"
 
 namespace coord::service {
 
@@ -26,6 +24,9 @@ auto peer_services(const ApiDependencies& deps) {
 }
 auto warning_log(const ApiDependencies& deps) {
   return [&process = deps.process](const std::string& line) { process.warn(line); };
+}
+auto member_names(const Context& api) {
+  return [&api](MemberId id) { return api.name_of(id); };
 }
 
 LeaderCause cause_of(Ailment ailment) {
@@ -71,6 +72,72 @@ void notify_upkeep(Context& api, const raft::Fact& fact) {
   api.tree->sweeper().on_fact(fact);
 }
 
+// These run inside the constructor. Only their callbacks may use the components that come later.
+
+LeaderTracker::Dependencies for_leader(const ApiDependencies& deps) {
+  return {.node = deps.node,
+          .clock = deps.clock,
+          .peer_service = peer_services(deps),
+          .why_no_leader = [&deps] { return deps.peers.why_no_leader(); },
+          .describe = [&deps](MemberId peer) { return deps.peers.describe(peer); }};
+}
+
+PeerTable::Dependencies for_peer_table(Context& api) {
+  return {
+      .node = api.deps.node,
+      .clock = api.deps.clock,
+      .peer_service = peer_services(api.deps),
+      .bulk_service = [&api](MemberId peer) { return api.deps.peers.bulk_service_of(peer); },
+      .is_new_enough = [&api](MemberId peer, auto level) { return api.levels.note(peer, level); },
+      .election_timeout = api.options.election_timeout,
+      .clocks = api.deps.peer_clocks};
+}
+
+Succession::Dependencies for_succession(Context& api) {
+  const auto yielding = [&api](MemberId member) {
+    api.leader_changes.hands_over(LeaderCause::kPriority);
+    api.deps.process.inform(
+        fmt::format("handing over to {}, which has a higher leader-priority", api.name_of(member)));
+  };
+  return {api.deps.node, api.deps.clock, api.peer_table, yielding, api.options.election_timeout};
+}
+
+LevelGate::Dependencies for_levels(Context& api) {
+  HostPeers& peers = api.deps.peers;
+  return {
+      .node = api.deps.node,
+      .state = api.deps.state,
+      .applier = api.deps.applier,
+      .leader = api.leader,
+      .peers = api.peer_table,
+      .events = api.events,
+      .clock = api.deps.clock,
+      .upkeep = [&api](const raft::Fact& fact) { notify_upkeep(api, fact); },
+      .counts_as_down = [&peers](MemberId id, const auto& why) { peers.count_as_down(id, why); },
+      .name_of = member_names(api),
+      .has_cluster_file = [&peers] { return peers.listed_members().has_value(); }};
+}
+
+Issuers::Dependencies for_issuers(const ApiDependencies& deps) {
+  const auto inform = [&deps](const std::string& line) { deps.process.inform(line); };
+  return {deps.clock, inform, warning_log(deps), deps.post, deps.run};
+}
+
+FitnessMonitor::Dependencies for_fitness(Context& api) {
+  return {.node = api.deps.node,
+          .succession = api.succession,
+          .peers = api.peer_table,
+          .leader = api.leader,
+          .barrier = api.barrier,
+          .applier = api.deps.applier,
+          .clock = api.deps.clock,
+          .encode_condition = [&api](auto condition) { encode_condition(api, condition); },
+          .changed = [&api] { follow_fitness(api); },
+          .giving_way = [&api] { api.leader_changes.hands_over(cause_of(api.fitness.ailment())); },
+          .commits_changed = [&api](const Status& status) { report_commits(api, status); },
+          .election_timeout = api.options.election_timeout};
+}
+
 }  // namespace
 
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
@@ -89,13 +156,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       limits_of_etcd(etcd_limits(options.limits)),
       etcd_validator(limits_of_etcd),
       events({deps.node, deps.clock, peer_services(deps)}),
-      leader_changes({deps.node, events, deps.clock, [this](MemberId id) { return name_of(id); }},
-                     options.self, options.election_timeout),
+      leader_changes({deps.node, events, deps.clock, member_names(*this)}, options.self,
+                     options.election_timeout),
       lost_holds({deps.state, deps.applier, events, deps.clock, warning_log(deps)}),
-      leader({deps.node, deps.clock, peer_services(deps),
-              [this] { return deps.peers.why_no_leader(); },
-              [this](MemberId peer) { return deps.peers.describe(peer); }},
-             options.self, options.leader_timeout, options.limits.waiting_calls_max),
+      leader(for_leader(deps), options.self, options.leader_timeout,
+             options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
       // A restored cluster has its revision only after its first command (state/restored.h). It has
       // no member records until then either, because publishing one is a command.
@@ -104,24 +169,10 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       requests({.slow = options.slow_request, .log = warning_log(deps)}, deps.clock.now),
       scheduler(deps.applier, requests, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
-      peer_table({deps.node, deps.clock, peer_services(deps),
-                  [this](MemberId peer) { return deps.peers.bulk_service_of(peer); },
-                  [this](MemberId peer, std::uint16_t level) { return levels.note(peer, level); },
-                  options.election_timeout, deps.peer_clocks}),
+      peer_table(for_peer_table(*this)),
       space(deps.node, peer_table, [this]() -> const SpaceStatus& { return deps.disk.space(); }),
-      succession({deps.node, deps.clock, peer_table,
-                  [this](MemberId member) {
-                    leader_changes.hands_over(LeaderCause::kPriority);
-                    deps.process.inform(fmt::format(
-                        "handing over to {}, which has a higher leader-priority", name_of(member)));
-                  },
-                  options.election_timeout},
-                 options.leader_priority, options.leader_timeout),
-      levels({deps.node, deps.state, deps.applier, leader, peer_table, events, deps.clock,
-              [this](const raft::Fact& fact) { notify_upkeep(*this, fact); },
-              [this](MemberId peer, const auto& why) { deps.peers.count_as_down(peer, why); },
-              [this](MemberId id) { return name_of(id); },
-              [this] { return deps.peers.listed_members().has_value(); }}),
+      succession(for_succession(*this), options.leader_priority, options.leader_timeout),
+      levels(for_levels(*this)),
       finisher(deps.state, deps.applier, scheduler, space, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
@@ -129,11 +180,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       activity(std::make_shared<ClientActivity>(deps.clock.timer, options.seed)),
       audit(options.audit_log, {deps.clock, [this] { return name_of(options.self); },
                                 warning_log(deps), deps.post, deps.run}),
-      issuers(std::make_shared<Issuers>(
-          options.jwt_issuers, options.jwt_audience,
-          Issuers::Dependencies{deps.clock,
-                                [this](const std::string& line) { deps.process.inform(line); },
-                                warning_log(deps), deps.post, deps.run})),
+      issuers(
+          std::make_shared<Issuers>(options.jwt_issuers, options.jwt_audience, for_issuers(deps))),
       gate({deps.state, deps.node, barrier, client_quotas, audit, *issuers, deps.clock,
             &CertificateLogins::close_if_ended}),
       certificate_logins(std::make_shared<CertificateLogins>(*this)),
@@ -143,46 +191,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
           options.sasl,
           Sasl::Dependencies{deps.clock, warning_log(deps), deps.post, deps.run, deps.random})),
       random(options.seed),
-      fitness({deps.node, succession, peer_table, leader, barrier, deps.applier, deps.clock,
-               [this](auto condition) { encode_condition(*this, condition); },
-               [this] { follow_fitness(*this); },
-               [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },
-               [this](const Status& status) { report_commits(*this, status); },
-               options.election_timeout}),
+      fitness(for_fitness(*this)),
       tree(std::make_shared<TreeHub>(*this)),
       before_applying(std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock)),
       before_proposing(std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock)) {
   scheduler.window().fix_size(options.limits.write_window_bytes);
-}
-
-Endpoint Context::endpoint() {
-  return {.clock = deps.clock,
-          .connect = [this](ClientPeer peer) { return client_capability(std::move(peer)); },
-          .has_leader = [this] { return !deps.node.leader().is_zero(); },
-          .leader_changed = [this] { return leader.changed(); },
-          .fill_header = [this](schema::Header::Builder header) { fill(header); },
-          .sends_clients_away = [this] { return drain.sends_clients_away(); },
-          .streams_must_end = [this] { return drain.streams_must_end(); },
-          .term_with_fit_followers = [this]() -> std::optional<Term> {
-            if (!leader.is_local() || !succession.others_are_fit()) return std::nullopt;
-            return deps.node.term();
-          },
-          .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
-          .open_tree = [this] { return tree->open(); },
-          .tree_counts = [this] { return tree->counts(); },
-          .has_jobs = [this] { return !deps.state.jobs().all().empty(); },
-          .direct_sink = [this](auto sink) { return watches.direct_sink(kj::mv(sink)); },
-          .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); },
-          .only_waits =
-              [this](LeaseId lease, Revision revision) {
-                return deps.state.revision() >= revision && deps.state.lease_only_waits(lease);
-              },
-          .is_queued =
-              [this](schema::Write::Reader acquire) {
-                return is_queued_acquire(*this, acquire).promise();
-              },
-          .is_release = has_form_of_release,
-          .own_rate = [this](std::string_view client) { return client_quotas.own_rate(client); }};
 }
 
 void Context::set_limits(const RequestLimits& limits) {

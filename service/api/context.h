@@ -22,8 +22,8 @@
 #include "service/admission/request_stats.h"
 #include "service/admission/scheduler.h"
 #include "service/api/codec.h"
+#include "service/api/direct_endpoint.h"
 #include "service/api/drain.h"
-#include "service/api/endpoint.h"
 #include "service/api/host.h"
 #include "service/api/locks/hold_history.h"
 #include "service/api/relay.h"
@@ -108,8 +108,6 @@ struct Context {
   Context(const Context&) = delete;
   Context& operator=(const Context&) = delete;
 
-  // For the front ends.
-  Endpoint endpoint();
   // The bootstrap capabilities of one connection. In services.cc and peer_calls.cc.
   schema::Coord::Client client_capability(ClientPeer peer);
   schema::Forward::Client peer_capability();
@@ -200,6 +198,7 @@ struct Context {
   Drain drain{*this};
   FitnessMonitor fitness;
   std::shared_ptr<TreeHub> tree = {};
+  DirectEndpoint endpoint{*this};  // for the front ends
   // Each is in the middle of its own command.
   std::shared_ptr<Prefetcher> before_applying;
   std::shared_ptr<Prefetcher> before_proposing;

@@ -93,54 +93,55 @@ struct ClientPeer {
 // Closing the connection instead could hit that request on the wire.
 inline constexpr kj::Duration kRecentUse = 500 * kj::MILLISECONDS;
 
-// One member's service, which must outlive the capabilities that `connect` returns.
-struct Endpoint {
-  Clock clock;
+// One member's service. It must outlive its front ends, and the capabilities that connect()
+// returns.
+class Endpoint {
+ public:
+  virtual const Clock& clock() const = 0;
   // The bootstrap capability for one connection, or for one of its logins.
-  std::function<schema::Coord::Client(ClientPeer)> connect;
-  // Whether this member knows a leader.
-  std::function<bool()> has_leader;
-  // Resolves at the next change of leadership, which includes learning of a leader.
-  std::function<kj::Promise<void>()> leader_changed;
-  // This member's header, as of now.
-  std::function<void(schema::Header::Builder)> fill_header = [](schema::Header::Builder) {};
-  // Whether this member asks its clients to use other members: see Drain.
-  std::function<bool()> sends_clients_away = [] { return false; };
-  // Resolves when streams must end for that reason.
-  std::function<kj::Promise<void>()> streams_must_end = [] {
-    return kj::Promise<void>(kj::NEVER_DONE);
-  };
-  // This member's term, if it leads and all others could serve its clients.
-  std::function<std::optional<Term>()> term_with_fit_followers = [] { return std::nullopt; };
+  virtual schema::Coord::Client connect(ClientPeer peer) = 0;
   // Shows a connection to operators until the promise is dropped, and sets `peer.link`, so that the
   // calls of all its logins count for it. Resolves when an operator closes it. ClientPort does this
   // for every protocol.
-  std::function<kj::Promise<void>(ClientPeer& peer)> list_connection = [](ClientPeer&) {
-    return kj::Promise<void>(kj::NEVER_DONE);
-  };
-  // A feed for ClientPeer::tree, to be given to `connect` once. Null if the member has no service
+  virtual kj::Promise<void> list_connection(ClientPeer& peer) = 0;
+
+  // Whether this member knows a leader.
+  virtual bool has_leader() const = 0;
+  // Resolves at the next change of leadership, which includes learning of a leader.
+  virtual kj::Promise<void> leader_changed() = 0;
+  // This member's term, if it leads and all others could serve its clients.
+  virtual std::optional<Term> term_with_fit_followers() const = 0;
+  // This member's header, as of now.
+  virtual void fill_header(schema::Header::Builder header) const = 0;
+  // Whether this member asks its clients to use other members: see Drain.
+  virtual bool sends_clients_away() const = 0;
+  // Resolves when streams must end for that reason.
+  virtual kj::Promise<void> streams_must_end() = 0;
+
+  // A feed for ClientPeer::tree, to be given to connect() once. Null if the member has no service
   // yet.
-  std::function<std::shared_ptr<TreeFeed>()> open_tree = [] { return nullptr; };
-  std::function<TreeCounts()> tree_counts = [] { return TreeCounts(); };
-  std::function<bool()> has_jobs = [] { return false; };
+  virtual std::shared_ptr<TreeFeed> open_tree() = 0;
+  virtual TreeCounts tree_counts() const = 0;
+  virtual bool has_jobs() const = 0;
+
   // A sink's capability, by which the Watch service recognizes it as direct.
-  std::function<schema::WatchSink::Client(kj::Own<DirectSink>)> direct_sink =
-      [](kj::Own<DirectSink> sink) { return schema::WatchSink::Client(kj::mv(sink)); };
+  virtual schema::WatchSink::Client direct_sink(kj::Own<DirectSink> sink) = 0;
   // For a capability that Watch.share has returned.
-  std::function<kj::Promise<SharedWatches*>(schema::Watch::Client&)> shared_watches = {};
+  virtual kj::Promise<SharedWatches*> shared_watches(schema::Watch::Client& shared) = 0;
+
   // These two check no rights: show their results only after a call that did.
   // Whether the lease waits for a lock and holds none, at that revision or later. False if unknown.
-  std::function<bool(LeaseId, Revision)> only_waits = [](LeaseId, Revision) { return false; };
+  virtual bool only_waits(LeaseId lease, Revision revision) const = 0;
   // Whether this acquire only repeats one that is queued, so that Lock.await can replace it.
-  std::function<kj::Promise<bool>(schema::Write::Reader)> is_queued = [](schema::Write::Reader) {
-    return kj::Promise<bool>(false);
-  };
+  virtual kj::Promise<bool> is_queued(schema::Write::Reader acquire) = 0;
+
   // Whether the write has the form by which a holder releases.
-  std::function<bool(schema::Write::Reader)> is_release = {};
+  virtual bool is_release(schema::Write::Reader write) const = 0;
   // As in ClientQuotas.
-  std::function<std::uint64_t(std::string_view client)> own_rate = [](std::string_view) {
-    return 0u;
-  };
+  virtual std::uint64_t own_rate(std::string_view client) const = 0;
+
+ protected:
+  ~Endpoint() = default;
 };
 
 }  // namespace coord::service

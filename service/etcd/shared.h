@@ -43,8 +43,8 @@ struct Options {
 
 class Shared final : public frontend::Context {
  public:
-  Shared(Options given, Endpoint provided, frontend::MemoryBudget& budget)
-      : Context(std::move(provided), given.limits), options(std::move(given)), memory(budget) {}
+  Shared(Options given, Endpoint& provided, frontend::MemoryBudget& budget)
+      : Context(provided, given.limits), options(std::move(given)), memory(budget) {}
   ~Shared() noexcept override { cancel_detached(); }
 
   void set_limits(const RequestLimits& limits) { request_limits = options.limits = limits; }

@@ -170,11 +170,11 @@ Batcher::Batcher(Context& context, service::DirectCalls* calls,
 // therefore at most what the quotas allow in 10 ms.
 std::size_t Batcher::operations_max(std::size_t most) const {
   const service::RequestLimits& allowed = context_.request_limits;
-  const auto& own_rate = context_.endpoint.own_rate;
+  const service::Endpoint& member = context_.endpoint;
   most = std::min(most, allowed.call_operations_max);
   for (const std::size_t rate :
-       {allowed.clients.client_operations_per_second, own_rate("user " + user_), own_rate(address_),
-        own_rate(rpc::split_port(address_).host)}) {
+       {allowed.clients.client_operations_per_second, member.own_rate("user " + user_),
+        member.own_rate(address_), member.own_rate(rpc::split_port(address_).host)}) {
     if (rate != 0) most = std::min(most, rate / 100);
   }
   return std::max<std::size_t>(most, 1);

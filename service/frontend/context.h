@@ -16,14 +16,14 @@ namespace coord::frontend {
 // Must be destroyed before the endpoint's service.
 class Context : private kj::TaskSet::ErrorHandler {
  public:
-  Context(service::Endpoint provided, service::RequestLimits allowed)
-      : endpoint(std::move(provided)),
+  Context(service::Endpoint& provided, service::RequestLimits allowed)
+      : endpoint(provided),
         request_limits(std::move(allowed)),
         tasks_(std::in_place, static_cast<ErrorHandler&>(*this)) {}
   virtual ~Context() noexcept {}
 
-  kj::Timer& timer() const { return endpoint.clock.timer; }
-  Instant now() const { return endpoint.clock.now(); }
+  kj::Timer& timer() const { return endpoint.clock().timer; }
+  Instant now() const { return endpoint.clock().now(); }
   // A deadline as the services' calls take it. Without one it is 0, which selects their default.
   std::uint32_t deadline_ms(std::optional<Instant> deadline) const {
     if (!deadline) return 0;
@@ -33,7 +33,7 @@ class Context : private kj::TaskSet::ErrorHandler {
   // For work that must go on after its request has been cancelled. Its failure is ignored.
   void detach(kj::Promise<void> task) { tasks_->add(kj::mv(task)); }
 
-  const service::Endpoint endpoint;
+  service::Endpoint& endpoint;
   service::RequestLimits request_limits;  // may change between two turns of the loop
   // The newest revision of a batch that this member acknowledged but may not have applied yet, or
   // 0. A local read must wait for it to see the client's own writes.

@@ -57,8 +57,7 @@ WatchReader::~WatchReader() noexcept {
   state_->wanted.notify();
 }
 
-kj::Promise<WatchReader::Reply> WatchReader::open(const service::Endpoint& endpoint,
-                                                  Request request) {
+kj::Promise<WatchReader::Reply> WatchReader::open(service::Endpoint& endpoint, Request request) {
   request.setSink(endpoint.direct_sink(kj::heap<Sink>(state_)));
   return request.send().then([this](Reply reply) {
     if (!reply.hasFailure()) handle_ = reply.getHandle();

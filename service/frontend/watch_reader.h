@@ -30,7 +30,7 @@ class WatchReader final {
   WatchReader(const WatchReader&) = delete;
 
   // Sets the request's sink, and sends it. The promise must be dropped before the reader.
-  kj::Promise<Reply> open(const service::Endpoint& endpoint, Request request);
+  kj::Promise<Reply> open(service::Endpoint& endpoint, Request request);
   // Resolves when a batch has been consumed, or at once if the last one was a failure. Dropping the
   // promise loses nothing. One at a time.
   kj::Promise<void> next();

@@ -37,7 +37,7 @@ Response body_too_large(std::size_t bytes_max) {
 }
 
 const std::string& date_header(Shared& shared) {
-  const std::uint64_t now_s = shared.endpoint.clock.wall_ms() / 1000;
+  const std::uint64_t now_s = shared.endpoint.clock().wall_ms() / 1000;
   if (now_s != shared.date_s) {
     shared.date_s = now_s;
     shared.date_header = fmt::format("Date: {:%a, %d %b %Y %H:%M:%S} GMT\r\n",

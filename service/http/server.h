@@ -59,7 +59,7 @@ class Extension {
 using PrefixFilter = std::function<bool(std::string_view prefix)>;
 
 struct Dependencies {
-  Endpoint endpoint;
+  Endpoint& endpoint;
   // The body of /metrics.
   std::function<std::string(const PrefixFilter&)> metrics;
   std::function<kj::Promise<std::vector<Check>>()> readiness;

@@ -19,6 +19,7 @@
 #include "service/membership/problem_log.h"
 #include "service/membership/roster.h"
 #include "service/metrics/exposition.h"
+#include "service/server/absent_service.h"
 #include "service/settings/initial_cluster.h"
 #include "service/settings/settings_file.h"
 #include "service/state/restored.h"
@@ -311,15 +312,8 @@ class Applicant::Impl {
                       problem_.text().empty() ? "" : ": ", problem_.text());
   }
 
-  Endpoint endpoint() {
-    return {.clock = {environment_.timer, environment_.now, environment_.wall_ms},
-            .connect = [this](const ClientPeer&) { return refuse_logins(refusal()); },
-            .has_leader = [] { return false; },
-            .leader_changed = []() -> kj::Promise<void> { return kj::NEVER_DONE; }};
-  }
-
   http::Dependencies http_dependencies() {
-    return {.endpoint = endpoint(),
+    return {.endpoint = endpoint_,
             .metrics = [](const http::PrefixFilter&) { return leaderless_metrics(); },
             .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
               return std::vector<http::Check>{{.name = "member", .status = refusal()}};
@@ -382,10 +376,12 @@ class Applicant::Impl {
 
   const ConnectionLimits limits_ =
       connection_limits(descriptor_limit(), config_.limits.clients.connections);
+  AbsentService endpoint_{{environment_.timer, environment_.now, environment_.wall_ms},
+                          [this] { return refusal(); }};
   frontend::MemoryBudget memory_{environment_.timer, config_.client_memory};
-  etcd::Server etcd_{{.limits = etcd_limits(config_.limits)}, endpoint(), memory_};
+  etcd::Server etcd_{{.limits = etcd_limits(config_.limits)}, endpoint_, memory_};
   http::Server http_{http_options(config_), http_dependencies(), memory_};
-  ClientPort clients_{environment_.timer, limits_, *tls_, http_, etcd_, memory_, endpoint()};
+  ClientPort clients_{environment_.timer, limits_, *tls_, http_, etcd_, memory_, endpoint_};
   raft::Transport transport_{tls_->peer_network(), environment_.timer, transport_options(),
                              transport_handlers()};
   std::vector<kj::Promise<void>> listeners_;

@@ -87,14 +87,14 @@ schema::Coord::Client refuse_logins(Error why) {
 
 ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls,
                        http::Server& http, etcd::Server& grpc, frontend::MemoryBudget& memory,
-                       Endpoint endpoint, zookeeper::Server* zookeeper)
+                       Endpoint& endpoint, zookeeper::Server* zookeeper)
     : timer_(timer),
       tls_(tls),
       http_(http),
       grpc_(grpc),
       zookeeper_(zookeeper),
       memory_(memory),
-      endpoint_(std::move(endpoint)),
+      endpoint_(endpoint),
       rpc_(timer, nullptr, rpc_options(memory)),
       clients_(timer,
                {.connections_max = limits.clients,

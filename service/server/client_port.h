@@ -53,7 +53,7 @@ class ClientPort final {
   // `tls`, `memory` and the servers must outlive the port. Without `zookeeper`, that protocol's
   // connections are closed, and its clients try another member.
   ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls, http::Server& http,
-             etcd::Server& grpc, frontend::MemoryBudget& memory, Endpoint endpoint,
+             etcd::Server& grpc, frontend::MemoryBudget& memory, Endpoint& endpoint,
              zookeeper::Server* zookeeper = nullptr);
 
   // Accepts until the promise is dropped, or accepting fails permanently. All receivers for clients
@@ -117,7 +117,7 @@ class ClientPort final {
   etcd::Server& grpc_;
   zookeeper::Server* const zookeeper_;
   frontend::MemoryBudget& memory_;
-  const Endpoint endpoint_;
+  Endpoint& endpoint_;
   Stats stats_;
   std::set<kj::ConnectionReceiver*> receivers_;  // for clients
   rpc::Server rpc_;

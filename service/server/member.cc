@@ -215,19 +215,33 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
           .outvoted = [this](const Error& error) { membership_.outvoted(error); }});
 }
 
+// libcoord keeps to the cluster id of its first login, so the native protocol waits for that id.
+class Member::PortEndpoint final : public DirectEndpoint {
+ public:
+  explicit PortEndpoint(Member& member) : DirectEndpoint(*member.api_), member_(member) {}
+
+  schema::Coord::Client connect(ClientPeer peer) override {
+    if (!member_.cluster().is_zero()) return DirectEndpoint::connect(std::move(peer));
+    return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", member_.why_no_leader()));
+  }
+
+ private:
+  Member& member_;
+};
+
 void Member::build_front_ends() {
   client_memory_.requests().follow({[this] { return api_->scheduler.window().bytes_max(); },
                                     [this](Duration waited) {
                                       api_->requests.count_timeout(ErrorCause::kLargeRequests,
                                                                    waited);
                                     }});
-  etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint(), client_memory_);
+  etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint, client_memory_);
   http_ =
       std::make_unique<http::Server>(http_options(config_), http_dependencies(), client_memory_);
   zookeeper_ = std::make_unique<zookeeper::Server>(
       config_.limits,
       zookeeper::Dependencies{
-          .endpoint = api_->endpoint(),
+          .endpoint = api_->endpoint,
           .answer_word =
               [this](std::string word, ClientPeer peer) {
                 return words_->words().answer(std::move(word), std::move(peer)).promise();
@@ -235,15 +249,10 @@ void Member::build_front_ends() {
           .warn = [](const std::string& line) { spdlog::warn("{}", line); },
           .random = environment_.random},
       client_memory_);
-  Endpoint endpoint = api_->endpoint();
-  endpoint.connect = [this](ClientPeer peer) {
-    // libcoord keeps to the cluster id of its first login.
-    if (!cluster().is_zero()) return api_->client_capability(std::move(peer));
-    return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", why_no_leader()));
-  };
+  port_endpoint_ = std::make_unique<PortEndpoint>(*this);
   clients_ =
       std::make_unique<ClientPort>(environment_.timer, connection_limits_, *tls_, *http_, *etcd_,
-                                   client_memory_, std::move(endpoint), zookeeper_.get());
+                                   client_memory_, *port_endpoint_, zookeeper_.get());
   clients_->set_default_user(config_.zookeeper_default_user);
   const Monitoring::Dependencies monitored{
       *state_,
@@ -608,7 +617,7 @@ http::Dependencies Member::http_dependencies() {
     }
     return kinds;
   };
-  return {.endpoint = api_->endpoint(),
+  return {.endpoint = api_->endpoint,
           .metrics =
               [this](const http::PrefixFilter& may_see) { return monitoring_->metrics(may_see); },
           .readiness = [this] { return monitoring_->readiness().promise(); },

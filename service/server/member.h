@@ -128,6 +128,8 @@ class Member final : private HostPeers, private HostDisk, private HostProcess, p
   ClusterId cluster() const { return membership_.cluster(); }
 
  private:
+  class PortEndpoint;
+
   // The steps of construction.
   void build_consensus(MemberParts& parts);
   void build_service();
@@ -263,6 +265,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess, p
   std::unique_ptr<http::Server> http_;
   std::unique_ptr<zookeeper::Server> zookeeper_;
   std::unique_ptr<MemberWords> words_;
+  std::unique_ptr<DirectEndpoint> port_endpoint_;
   std::unique_ptr<ClientPort> clients_;
   std::unique_ptr<Monitoring> monitoring_;
   WakeupTimer wakeup_;

@@ -555,7 +555,7 @@ void Monitoring::report(schema::MemberStatus::Builder out) const {
   out.setDiskFreeBytes(deps_.space.usage().free());
   out.setDiskReserveBytes(deps_.space.reserve());
   out.setConnections(deps_.clients.stats().connections);
-  out.setWatches(deps_.api.watches.stats().watches + deps_.api.endpoint().tree_counts().watches);
+  out.setWatches(deps_.api.watches.stats().watches + deps_.api.endpoint.tree_counts().watches);
   out.setLoopStallMaxUs(static_cast<std::uint64_t>(stalls_.longest() / microseconds(1)));
   const DurationHistogram durations = deps_.log.sync_durations();
   auto syncs = out.getLoad().getLogSyncs();

@@ -34,7 +34,7 @@ void add_zookeeper_metrics(metrics::Exposition& out, const Monitoring::Dependenc
   }
   out.gauge("coord_zookeeper_requests_open",
             "Requests of ZooKeeper's clients that are not answered yet.", traffic.outstanding);
-  const TreeCounts tree = member.api.endpoint().tree_counts();
+  const TreeCounts tree = member.api.endpoint.tree_counts();
   out.gauge("coord_zookeeper_nodes", "Nodes of ZooKeeper's tree, with the four built-in ones.",
             tree.nodes);
   out.gauge("coord_zookeeper_ephemeral_nodes", "Nodes that a session owns.", tree.ephemerals);
@@ -46,7 +46,7 @@ MemberWords::MemberWords(Monitoring::Dependencies member, const ServerConfig& co
     : member_(std::move(member)),
       port_(zookeeper_port(config)),
       data_directory_(config.data_dir.string()),
-      words_(member_.api.endpoint(), member_.zookeeper, *this) {}
+      words_(member_.api.endpoint, member_.zookeeper, *this) {}
 
 rpc::Task<Result<bool>> MemberWords::admit(const ClientPeer& peer, std::string_view word,
                                            Access access) {

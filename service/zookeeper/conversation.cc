@@ -81,7 +81,7 @@ rpc::Task<void> Conversation::run(Handshake asked) {
 
   info_.session = session_.granted().session;
   info_.timeout = milliseconds(session_.granted().timeout_ms);
-  info_.established_ms = shared_.endpoint.clock.wall_ms();
+  info_.established_ms = shared_.endpoint.clock().wall_ms();
   info_.last_zxid = asked.last_zxid;
   const auto receiving = receive();
   auto renewing = session_.keep_alive([this] {
@@ -611,7 +611,7 @@ void Conversation::finish(std::size_t count) {
     traffic->answered += count;
   }
   info_.last_xid = queue_[count - 1].request.xid;
-  info_.last_reply_ms = shared_.endpoint.clock.wall_ms();
+  info_.last_reply_ms = shared_.endpoint.clock().wall_ms();
   count_sent(count);
   queue_.erase(queue_.begin(), queue_.begin() + static_cast<std::ptrdiff_t>(count));
   if (queue_.empty() && queue_.capacity() > kQueueKept) queue_.shrink_to_fit();

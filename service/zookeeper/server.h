@@ -25,7 +25,7 @@ inline constexpr ProtocolProfile kProfile{};
 bool starts_connection(std::string_view start);
 
 struct Dependencies {
-  Endpoint endpoint;
+  Endpoint& endpoint;
   // The whole answer to a four-letter word. `peer` has kProfile and is not logged in. The promise
   // is dropped if the connection ends. Without this, words get no answer.
   std::function<kj::Promise<std::string>(std::string word, ClientPeer peer)> answer_word = {};

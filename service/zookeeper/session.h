@@ -111,7 +111,7 @@ class Session final {
   Duration timeout() const { return milliseconds(granted_.timeout_ms); }
   bool is_silent() const { return silent_since_ <= shared_.now() - timeout(); }
   // Counts a suspension of the machine, during which the lease runs out.
-  Instant boot_time() const { return shared_.endpoint.clock.boot_clock(); }
+  Instant boot_time() const { return shared_.endpoint.clock().boot_clock(); }
 
   Shared& shared_;
   const std::shared_ptr<TreeFeed> feed_;

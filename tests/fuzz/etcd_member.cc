@@ -21,7 +21,7 @@ etcd::Options etcd_options() {
   return {.limits = service::etcd_limits({})};
 }
 
-EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint(), memory_) {
+EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint, memory_) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   // MemberList would wait for it.
   const service::MemberRecord record{.id = cluster_.leader().id(),

@@ -34,10 +34,10 @@ std::string send_requests(std::string_view input) {
   service::TestCluster cluster(1);
   service::Context& api = cluster.leader().api();
   frontend::MemoryBudget memory(cluster.clock().timer, 64 * limits::kMiB);
-  etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint(), memory);
+  etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint, memory);
   service::http::Server server(
       {.hosts = {"coord.example"}, .limits = {}},
-      {.endpoint = api.endpoint(),
+      {.endpoint = api.endpoint,
        .metrics = [](const auto&) { return std::string(); },
        .readiness = []() -> kj::Promise<std::vector<service::http::Check>> {
          return std::vector<service::http::Check>();

@@ -43,7 +43,7 @@ std::uint64_t send_packets(std::string_view input) {
   service::TestCluster cluster(1);
   service::TestMember& member = cluster.leader();
   frontend::MemoryBudget memory(cluster.timer(), 64 * limits::kMiB);
-  zk::Server server({}, {.endpoint = member.api().endpoint(), .random = [] { return 14; }}, memory);
+  zk::Server server({}, {.endpoint = member.api().endpoint, .random = [] { return 14; }}, memory);
   auto pipe = kj::newTwoWayPipe();
   kj::AsyncIoStream& stream = *pipe.ends[1];
   auto serving =

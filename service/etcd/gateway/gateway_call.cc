@@ -148,7 +148,7 @@ CallStatus GatewayCall::read_metadata() {
   if (text.empty()) return {};
   const std::optional<Duration> timeout = parse_timeout(text);
   if (!timeout) return {Code::kInvalidArgument, "invalid grpc-timeout: " + printable(text)};
-  if (*timeout > Duration::zero()) deadline = shared.endpoint.clock.now() + *timeout;
+  if (*timeout > Duration::zero()) deadline = shared.endpoint.clock().now() + *timeout;
   return {};
 }
 
@@ -162,7 +162,7 @@ kj::Promise<CallStatus> GatewayCall::serve_method() {
   }
   if (deadline) {
     const auto expiry = [] { return CallStatus(kDeadlinePassed); };
-    const kj::Duration left = to_kj(*deadline - shared.endpoint.clock.now());
+    const kj::Duration left = to_kj(*deadline - shared.endpoint.clock().now());
     ended = ended.exclusiveJoin(shared.timer().afterDelay(left).then(expiry));
   }
   return ended.exclusiveJoin(serve(method_, *this)).then([this](CallStatus status) {

@@ -73,7 +73,7 @@ void GrpcCall::start(const CallStatus& refusal) {
   claim_.set(1);
   if (head_.timeout) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
-    deadline = shared.endpoint.clock.now() + *head_.timeout;
+    deadline = shared.endpoint.clock().now() + *head_.timeout;
     if (*head_.timeout < kDeferredTimeoutMin) arm_deadline();
   }
   handler_.emplace(run_handler());

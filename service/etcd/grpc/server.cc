@@ -122,8 +122,8 @@ class GrpcConnection final : private Http2Session::Owner {
 
 class Server::Impl {
  public:
-  Impl(Options options, Endpoint endpoint, frontend::MemoryBudget& memory, std::size_t calls_max)
-      : shared_(std::move(options), std::move(endpoint), memory),
+  Impl(Options options, Endpoint& endpoint, frontend::MemoryBudget& memory, std::size_t calls_max)
+      : shared_(std::move(options), endpoint, memory),
         load_(memory, calls_max),
         connections_(shared_.timer()),
         checking_(check_leader()) {}
@@ -204,9 +204,9 @@ class Server::Impl {
   std::optional<rpc::Task<void>> stopping_;
 };
 
-Server::Server(Options options, Endpoint endpoint, frontend::MemoryBudget& memory,
+Server::Server(Options options, Endpoint& endpoint, frontend::MemoryBudget& memory,
                std::size_t calls_max)
-    : impl_(std::make_unique<Impl>(std::move(options), std::move(endpoint), memory, calls_max)) {}
+    : impl_(std::make_unique<Impl>(std::move(options), endpoint, memory, calls_max)) {}
 
 Server::~Server() = default;
 

@@ -32,7 +32,7 @@ struct GrpcTraffic {
 class Server final {
  public:
   // `calls_max`: in progress, on all connections together.
-  Server(Options options, Endpoint endpoint, frontend::MemoryBudget& memory,
+  Server(Options options, Endpoint& endpoint, frontend::MemoryBudget& memory,
          std::size_t calls_max = 100'000);
   ~Server();
 

@@ -111,7 +111,7 @@ kj::Promise<RenewReply> send_renewals(Call& call, Renewals renewals) {
   auto renew = std::make_unique<DirectRenew>(renewals.ids.size_bytes());
   renew->params().setIds(kj::arrayPtr(renewals.ids.data(), renewals.ids.size()));
   renew->params().setUrgent(renewals.urgent);
-  RenewReply reply{std::move(renew), call.shared.endpoint.clock.boot_clock()};
+  RenewReply reply{std::move(renew), call.shared.endpoint.clock().boot_clock()};
   kj::Promise<void> sent = call.login->send(*reply.call);
   kj::Promise<void> elected = await_next_leader(call.shared);
   return sent.then([reply = std::move(reply)]() mutable { return std::move(reply); })
@@ -141,7 +141,7 @@ CallStatus answer_renewals(Call& call, std::vector<std::uint64_t>& ids, const Re
                            pb::LeaseResponse& response) {
   const auto results = renewed.call->results().getResults();
   if (results.size() != ids.size()) return {Code::kInternal, "renewals are missing in the reply"};
-  const Duration took = call.shared.endpoint.clock.boot_clock() - renewed.sent;
+  const Duration took = call.shared.endpoint.clock().boot_clock() - renewed.sent;
   CallStatus status;
   const std::vector<std::uint64_t> sent = std::exchange(ids, {});
   for (unsigned i = 0; i < results.size(); ++i) {
@@ -289,7 +289,7 @@ rpc::Task<CallStatus> list_leases(Call& call) {
   pb::Empty request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
-  const Clock& clock = call.shared.endpoint.clock;
+  const Clock& clock = call.shared.endpoint.clock();
   std::set<std::pair<Instant, std::uint64_t>> by_expiry;
   std::uint64_t after = 0;
   for (bool more = true; more;) {

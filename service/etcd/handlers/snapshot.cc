@@ -100,7 +100,7 @@ rpc::Task<CallStatus> save_snapshot(Call& call) {
   if (!status.ok()) co_return status;
   // Before the last message, because the client then disconnects. The file is good even if this
   // fails.
-  const Endpoint& endpoint = call.shared.endpoint;
+  Endpoint& endpoint = call.shared.endpoint;
   if (!local && !endpoint.has_jobs() && endpoint.tree_counts().nodes <= kBuiltInPaths.size()) {
     auto record = call.services().getMaintenance().recordBackupRequest();
     record.setDeadlineMs(kRecordBackupDeadlineMs);

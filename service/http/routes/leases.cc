@@ -62,7 +62,7 @@ std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
 }
 
 Instant boot_time(const Exchange& exchange) {
-  return exchange.shared.endpoint.clock.boot_clock();
+  return exchange.shared.endpoint.clock().boot_clock();
 }
 
 // A lease lasts its TTL from the start of its grant or renewal (P6), however long that call takes.

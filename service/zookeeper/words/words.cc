@@ -72,8 +72,8 @@ std::optional<WordSource::Access> access_of_word(std::string_view word) {
 
 }  // namespace
 
-Words::Words(Endpoint endpoint, const Server& server, WordSource& source)
-    : endpoint_(std::move(endpoint)), server_(server), source_(source) {}
+Words::Words(Endpoint& endpoint, const Server& server, WordSource& source)
+    : endpoint_(endpoint), server_(server), source_(source) {}
 
 rpc::Task<std::string> Words::answer(std::string word, ClientPeer peer) {
   if (word == "ruok") co_return "imok";
@@ -131,7 +131,7 @@ rpc::Task<Result<bool>> Words::admit(const ClientPeer& peer, std::string_view wo
 }
 
 rpc::Task<std::string> Words::list(std::string_view word) {
-  kj::Timer& timer = endpoint_.clock.timer;
+  kj::Timer& timer = endpoint_.clock().timer;
   const rpc::FifoMutex::Guard guard = co_await listing_.lock();
   co_await timer.atTime(next_list_);
   next_list_ = timer.now() + kPauseAfterList;
@@ -282,7 +282,7 @@ rpc::Task<std::string> Words::sessions() {
     }
     if (leases.size() < kDumpedPerSlice) break;
     if (read >= kDumpedLeasesMax) session_budget.cut();
-    co_await endpoint_.clock.timer.afterDelay(1 * kj::MILLISECONDS);
+    co_await endpoint_.clock().timer.afterDelay(1 * kj::MILLISECONDS);
   }
 
   std::string nodes;
@@ -304,7 +304,7 @@ rpc::Task<std::string> Words::sessions() {
       read += 1 + paths.size();
       if (read >= kDumpedPerSlice) {
         read = 0;
-        co_await endpoint_.clock.timer.afterDelay(1 * kj::MILLISECONDS);
+        co_await endpoint_.clock().timer.afterDelay(1 * kj::MILLISECONDS);
       }
       if (paths.size() < kDumpedPerSlice) break;
       after = paths.back();

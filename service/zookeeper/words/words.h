@@ -84,7 +84,7 @@ class WordSource {
 class Words final {
  public:
   // `server` and `source` must outlive this object, and that the tasks of answer().
-  Words(Endpoint endpoint, const Server& server, WordSource& source);
+  Words(Endpoint& endpoint, const Server& server, WordSource& source);
   ~Words() noexcept {}
 
   // As Dependencies::answer_word.
@@ -103,7 +103,7 @@ class Words final {
   std::string watches(bool by_path) const;
   rpc::Task<std::string> sessions();
 
-  const Endpoint endpoint_;
+  Endpoint& endpoint_;
   const Server& server_;
   WordSource& source_;
   rpc::FifoMutex listing_;

@@ -57,7 +57,7 @@ class RollingRestart : public testing::Test {
   void connect(int clients) {
     for (int i = 0; i < clients; ++i) {
       ClientPeer peer{.address = "test:1"};
-      connections_.add(stopping_.api().endpoint().list_connection(peer));
+      connections_.add(stopping_.api().endpoint.list_connection(peer));
     }
     cluster_.run(seconds(1));
   }
@@ -104,14 +104,14 @@ TEST_F(RollingRestart, Stop_DoesNotWait_ForAMemberThatStopsToo) {
 
 TEST(FitFollowers, AreReportedByTheLeader_OnlyWhileAllOtherVotersServe) {
   TestCluster cluster(3);
-  const Endpoint leader = cluster.leader().api().endpoint();
+  Endpoint& leader = cluster.leader().api().endpoint;
   TestMember& follower = cluster.follower();
   const auto settles_at = [&] {
     cluster.run(seconds(3));
     return leader.term_with_fit_followers().has_value();
   };
   EXPECT_TRUE(settles_at());
-  EXPECT_FALSE(follower.api().endpoint().term_with_fit_followers());
+  EXPECT_FALSE(follower.api().endpoint.term_with_fit_followers());
   cluster.isolate(follower.id());
   EXPECT_FALSE(settles_at());
   cluster.heal();

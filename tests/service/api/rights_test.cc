@@ -222,7 +222,7 @@ class Rights : public testing::TestWithParam<Allowed> {
     // As a client of the tree, which may send all kinds of writes.
     TestMember& member = secured_.cluster.follower();
     TestClient client(secured_.cluster, member,
-                      {.address = "client:1", .tree = member.api().endpoint().open_tree()});
+                      {.address = "client:1", .tree = member.api().endpoint.open_tree()});
     EXPECT_EQ(user().empty() ? client.log_in() : client.log_in(TestClient::password(user())), "ok");
     return client;
   }

@@ -99,7 +99,7 @@ std::unique_ptr<DirectTreeRead> call_with(const std::vector<NodeGet>& reads) {
 class NodeClient {
  public:
   NodeClient(TestCluster& cluster, TestMember& member, std::uint64_t id, std::string user = {})
-      : feed(member.api().endpoint().open_tree()),
+      : feed(member.api().endpoint.open_tree()),
         client(cluster, member, {.address = "client:1", .tree = feed, .direct = &direct}),
         session(id),
         cluster_(cluster) {
@@ -195,7 +195,7 @@ class TreeApi : public testing::Test {
   void set_limits(const RequestLimits& limits) {
     for (std::size_t i = 1; i <= 3; ++i) cluster_.member(i).api().set_limits(limits);
   }
-  TreeCounts counts() { return follower_.api().endpoint().tree_counts(); }
+  TreeCounts counts() { return follower_.api().endpoint.tree_counts(); }
 
   TestCluster cluster_;
   TestMember& leader_ = cluster_.leader();
@@ -369,8 +369,8 @@ TEST_F(TreeApi, LongPaths_CountForTheQuota_ByTheirBytes) {
 }
 
 TEST_F(TreeApi, Watches_OfAClosedConnection_AreErasedInSlices) {
-  ClientPeer peer{.address = "client:2", .tree = follower_.api().endpoint().open_tree()};
-  const auto listed = follower_.api().endpoint().list_connection(peer);
+  ClientPeer peer{.address = "client:2", .tree = follower_.api().endpoint.open_tree()};
+  const auto listed = follower_.api().endpoint.list_connection(peer);
   const auto link = std::static_pointer_cast<MeteredLink>(peer.link);
   {
     std::shared_ptr<DirectCalls> direct;
@@ -622,14 +622,14 @@ TEST_F(TreeRights, Reads_NeedTheRight_WhetherOrNotTheNodeExists) {
                      data_of(std::string(kConfigPath))}),
       ElementsAre("ok", "noAuth", "noAuth", "noAuth", "ok", "ok (noAuth) (ok)", "noAuth", "ok"));
   EXPECT_EQ(worker_->write({set_node("/app")}), "permissionDenied");
-  EXPECT_EQ(follower_.api().endpoint().tree_counts().watches, 0u);
+  EXPECT_EQ(follower_.api().endpoint.tree_counts().watches, 0u);
 }
 
 TEST_F(TreeRights, Reads_NeedALogin) {
   std::shared_ptr<DirectCalls> direct;
   const TestClient stranger(
       secured_.cluster, follower_,
-      {.address = "client:2", .tree = follower_.api().endpoint().open_tree(), .direct = &direct});
+      {.address = "client:2", .tree = follower_.api().endpoint.open_tree(), .direct = &direct});
   const auto call = call_with({stat_of("/app")});
   auto reading = direct->send(*call).then([&] { return verdict_of_call(call->results()); });
   EXPECT_EQ(secured_.cluster.wait(kj::mv(reading)), "unauthenticated");

@@ -66,7 +66,7 @@ TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer
     : cluster_(cluster),
       memory_(cluster.clock().timer, kTestMemoryBytes),
       shared_({.limits = etcd_limits(member.api().options.limits), .client_url = "http://own:1"},
-              member.api().endpoint(), memory_),
+              member.api().endpoint, memory_),
       logins_(shared_, std::move(peer)) {}
 
 std::unique_ptr<TestCall> TestClient::open(std::string_view path) {

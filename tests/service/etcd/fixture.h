@@ -15,6 +15,16 @@
 
 namespace coord::service::etcd {
 
+// A member's service, of which the test decides what it says about the leader.
+struct SteeredEndpoint final : DirectEndpoint {
+  using DirectEndpoint::DirectEndpoint;
+  bool has_leader() const override { return knows_leader; }
+  std::optional<Term> term_with_fit_followers() const override { return fit_term; }
+
+  bool knows_leader = true;
+  std::optional<Term> fit_term;
+};
+
 // A call whose client is the test. Dropping it cancels the call.
 class TestCall final : public Call {
  public:

@@ -61,17 +61,11 @@ class EtcdGateway : public ::testing::Test {
 
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
-  bool has_leader_ = true;
+  SteeredEndpoint endpoint_{member_.api()};
   Status ready_;
   std::vector<schema::Alarm::Kind> alarms_;
   frontend::MemoryBudget memory_{cluster_.clock().timer, 16 * limits::kMiB};
-  Shared shared_{{.limits = etcd_limits({})},
-                 [this] {
-                   Endpoint endpoint = member_.api().endpoint();
-                   endpoint.has_leader = [this] { return has_leader_; };
-                   return endpoint;
-                 }(),
-                 memory_};
+  Shared shared_{{.limits = etcd_limits({})}, endpoint_, memory_};
   http::Server server_{{.hosts = {"coord.example"}, .limits = {}},
                        {.endpoint = shared_.endpoint,
                         .metrics = [](const auto&) { return ""; },
@@ -203,7 +197,7 @@ TEST_F(EtcdGateway, Stream_LosesNoEvent_WhenItsClientPauses) {
 TEST_F(EtcdGateway, Call_FailsWithoutALeader_WhenItRequiresOne) {
   constexpr std::string_view kHasLeader = "Grpc-Metadata-hasleader: true\r\n";
   const auto watcher = watch_a(kHasLeader);
-  has_leader_ = false;
+  endpoint_.knows_leader = false;
   EXPECT_EQ(put_a("1", kHasLeader).body,
             R"({"error":"etcdserver: no leader","message":"etcdserver: no leader","code":14})");
   EXPECT_EQ(post("/v3/watch", kWatchKeyA, kHasLeader).status, 503u);
@@ -215,7 +209,7 @@ TEST_F(EtcdGateway, Health_FailsWithoutAQuorum_UnlessItIsSerializable) {
   EXPECT_EQ(client_->ask("GET /health").body, R"({"health":"true","reason":""})");
   ready_ = make_error(ErrorCode::kNoQuorum, "no \"majority\"");
   EXPECT_EQ(client_->ask("GET /health?serializable=false").field("reason"), "no \"majority\"");
-  has_leader_ = false;
+  endpoint_.knows_leader = false;
   const http::Reply reply = client_->ask("GET /health");
   EXPECT_EQ(reply.status, 503u);
   EXPECT_EQ(reply.body, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n");

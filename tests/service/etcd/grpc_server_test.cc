@@ -87,7 +87,7 @@ class GrpcServer : public ::testing::Test {
 
   explicit GrpcServer(std::size_t memory_bytes = kMemoryBytes, std::size_t calls_max = kCallsMax)
       : memory_(cluster_.clock().timer, memory_bytes),
-        server_({.limits = etcd_limits({})}, endpoint(), memory_, calls_max) {}
+        server_({.limits = etcd_limits({})}, endpoint_, memory_, calls_max) {}
   ~GrpcServer() noexcept override {}
 
   std::unique_ptr<Link> connect(PacedStream::Pace pace = {SIZE_MAX, true}) {
@@ -138,17 +138,10 @@ class GrpcServer : public ::testing::Test {
     EXPECT_TRUE(done());
     return cluster_.now() - begin;
   }
-  Endpoint endpoint() {
-    Endpoint given = member_.api().endpoint();
-    given.has_leader = [this] { return has_leader_; };
-    given.term_with_fit_followers = [this] { return term_with_fit_followers_; };
-    return given;
-  }
 
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
-  bool has_leader_ = true;
-  std::optional<Term> term_with_fit_followers_;
+  SteeredEndpoint endpoint_{member_.api()};
   frontend::MemoryBudget memory_;
   Server server_;
   std::unique_ptr<Link> link_ = connect();
@@ -296,14 +289,14 @@ TEST_F(GrpcServer, KeepAlive_OfEtcdsGoClient_IsSentToAFollower_MoreAndMoreRarely
     return calls[0]->ended() && finish(*calls[0]).status.ok();
   };
   EXPECT_FALSE(ends_after_its_answer(go_client));
-  term_with_fit_followers_ = Term(1);
+  endpoint_.fit_term = Term(1);
   EXPECT_FALSE(ends_after_its_answer({go_client[0]}));
   EXPECT_FALSE(ends_after_its_answer({go_client[1]}));
   EXPECT_TRUE(ends_after_its_answer(go_client));
   int moves = 0;
   for (int i = 0; i < 20; ++i) moves += ends_after_its_answer(go_client) ? 1 : 0;
   EXPECT_EQ(moves, 5);
-  term_with_fit_followers_ = Term(2);
+  endpoint_.fit_term = Term(2);
   EXPECT_TRUE(ends_after_its_answer(go_client));
 }
 
@@ -317,7 +310,7 @@ TEST_F(GrpcServer, Stream_EndsWithoutALeader_WhenItRequiresOne) {
   const Calls strict = start(client_, kKeepAlive, pb::LeaseRef(), 1, {{"hasleader", "true"}});
   const Calls patient = start(client_, kKeepAlive, pb::LeaseRef());
   cluster_.run(seconds(1));
-  has_leader_ = false;
+  endpoint_.knows_leader = false;
   EXPECT_EQ(put(client_, 1, {{"hasleader", "true"}}), CallStatus(kNoLeader));
   EXPECT_NEAR(run_until([&] { return strict[0]->ended(); }) / milliseconds(1), 3000, 1000);
   EXPECT_EQ(finish(*strict[0]).status, CallStatus(kNoLeader));

@@ -29,22 +29,27 @@ class RecordingCalls final : public DirectCalls {
   const std::shared_ptr<DirectCalls> real_;
 };
 
-Endpoint recording(KvClient& client, Endpoint real) {
-  real.connect = [&client, connect = real.connect](const ClientPeer& peer) {
-    auto bootstrap = connect(peer);
-    *peer.direct = std::make_shared<RecordingCalls>(client, *peer.direct);
+class RecordingEndpoint final : public DirectEndpoint {
+ public:
+  RecordingEndpoint(KvClient& client, Context& api) : DirectEndpoint(api), client_(client) {}
+
+  schema::Coord::Client connect(ClientPeer peer) override {
+    auto bootstrap = DirectEndpoint::connect(peer);
+    *peer.direct = std::make_shared<RecordingCalls>(client_, *peer.direct);
     return bootstrap;
-  };
-  return real;
-}
+  }
+
+ private:
+  KvClient& client_;
+};
 
 }  // namespace
 
 KvClient::KvClient(TestCluster& cluster, TestMember& member, std::size_t memory_bytes)
     : memory(cluster.clock().timer, memory_bytes),
       cluster_(cluster),
-      shared_({.limits = etcd_limits(member.api().options.limits)},
-              recording(*this, member.api().endpoint()), memory),
+      endpoint_(std::make_unique<RecordingEndpoint>(*this, member.api())),
+      shared_({.limits = etcd_limits(member.api().options.limits)}, *endpoint_, memory),
       logins_(shared_, {.address = "test:1"}) {
   range("key: 'log in'");
   seen = {};

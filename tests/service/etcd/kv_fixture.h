@@ -55,6 +55,7 @@ class KvClient final {
 
  private:
   TestCluster& cluster_;
+  const std::unique_ptr<DirectEndpoint> endpoint_;
   Shared shared_;
   Logins logins_;
 };

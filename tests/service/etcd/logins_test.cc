@@ -73,7 +73,7 @@ TEST(Logins, Token_LivesWhileItIsUsed_AlsoWithAConnectionForEachCall) {
   TestClient first(secured.cluster, secured.leader);
   authenticate_as(first, "worker");
   frontend::MemoryBudget memory(secured.cluster.clock().timer, kTestMemoryBytes);
-  Shared shared({.limits = etcd_limits({})}, secured.cluster.follower().api().endpoint(), memory);
+  Shared shared({.limits = etcd_limits({})}, secured.cluster.follower().api().endpoint, memory);
   for (int i = 0; i < 6; ++i) {
     secured.cluster.run(milliseconds(800));
     Logins logins(shared, {.address = "test:2"});
@@ -158,9 +158,12 @@ TEST(Logins, CertificateWithoutAUser_HasNoRights_ButMayUseAPassword) {
 TEST(Logins, CallThatRequiresALeader_WaitsForAnElection_ButNotForLong) {
   TestCluster cluster(3);
   TestMember& member = cluster.follower();
-  Endpoint endpoint = member.api().endpoint();
-  Instant elected_at = cluster.now() + milliseconds(300);
-  endpoint.has_leader = [&] { return cluster.now() >= elected_at; };
+  struct Electing final : DirectEndpoint {
+    using DirectEndpoint::DirectEndpoint;
+    bool has_leader() const override { return clock().now() >= elected_at; }
+    Instant elected_at;
+  } endpoint(member.api());
+  endpoint.elected_at = cluster.now() + milliseconds(300);
   frontend::MemoryBudget memory(cluster.clock().timer, kTestMemoryBytes);
   Shared shared({}, endpoint, memory);
   Logins logins(shared, {.address = "test:1"});
@@ -170,7 +173,7 @@ TEST(Logins, CallThatRequiresALeader_WaitsForAnElection_ButNotForLong) {
     call.start("/etcdserverpb.Auth/AuthStatus");
     call.write(pb::Empty());
     EXPECT_EQ(call.finish().message, expected);
-    elected_at = cluster.now() + seconds(2);
+    endpoint.elected_at = cluster.now() + seconds(2);
   }
 }
 

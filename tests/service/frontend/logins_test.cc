@@ -17,18 +17,19 @@ constexpr LoginPolicy kTokens{.profile = {.ignores_invalid_token = true},
                               .parse = set_token,
                               .concurrent = true};
 
-struct ConcurrentLogins : testing::Test {
-  service::Endpoint counting(service::Endpoint endpoint) {
-    endpoint.connect = [this, connect = endpoint.connect](service::ClientPeer peer) {
-      ++connections;
-      return connect(std::move(peer));
-    };
-    return endpoint;
+struct CountingEndpoint final : service::DirectEndpoint {
+  using DirectEndpoint::DirectEndpoint;
+  schema::Coord::Client connect(service::ClientPeer peer) override {
+    ++connections;
+    return DirectEndpoint::connect(std::move(peer));
   }
-
-  service::TestCluster cluster{1};
   int connections = 0;
-  Context context{counting(cluster.leader().api().endpoint()), {}};
+};
+
+struct ConcurrentLogins : testing::Test {
+  service::TestCluster cluster{1};
+  CountingEndpoint endpoint{cluster.leader().api()};
+  Context context{endpoint, {}};
   Logins logins{context, kTokens, {.address = "test:1"}};
 };
 
@@ -40,7 +41,7 @@ TEST_F(ConcurrentLogins, Requests_ShareOneLogin_WhenTheFirstIsCancelled) {
   const LoginPtr login = *cluster.wait(kj::mv(second));
   EXPECT_EQ(*cluster.wait(kj::mv(third)), login);
   EXPECT_EQ(logins.find(""), login);
-  EXPECT_EQ(connections, 1);
+  EXPECT_EQ(endpoint.connections, 1);
 }
 
 TEST_F(ConcurrentLogins, Login_IsKept_WhenAllItsRequestsWereCancelled) {
@@ -76,7 +77,7 @@ Status set_password(std::string_view user, schema::Credentials::Builder out) {
 TEST(PasswordLogin, IsStaleAtHalfItsTtl_UnlessARequestKeepsItAlive) {
   service::SecuredCluster secured(1, [](auto& options) { options.token_ttl = seconds(2); });
   secured.enable();
-  Context context(secured.leader.api().endpoint(), {});
+  Context context(secured.leader.api().endpoint, {});
   const LoginPolicy policy{.profile = {}, .client_name = "test", .parse = set_password};
   Logins logins(context, policy, {.address = "test:1"});
   const LoginPtr login = *secured.cluster.wait(logins.log_in("worker"));

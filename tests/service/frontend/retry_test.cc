@@ -9,7 +9,7 @@ namespace {
 
 TEST(AwaitLeader, Ends_InTheStepThatLearnsOfALeader) {
   service::TestCluster cluster(3);
-  const Context context(cluster.member(1).api().endpoint(), {});
+  const Context context(cluster.member(1).api().endpoint, {});
   auto waiting = await_leader(context, cluster.now() + seconds(30)).promise();
   while (!context.endpoint.has_leader()) {
     ASSERT_FALSE(waiting.poll(cluster.scope()));
@@ -21,7 +21,7 @@ TEST(AwaitLeader, Ends_InTheStepThatLearnsOfALeader) {
 
 TEST(Retry, Pauses_GrowAndEndAtTheDeadline) {
   service::TestCluster cluster(1);
-  const Context context(cluster.leader().api().endpoint(), {});
+  const Context context(cluster.leader().api().endpoint, {});
   const Instant start = cluster.now();
   Retry retry(context, Backoff(milliseconds(10), seconds(1)), start + milliseconds(50));
   for (const int elapsed_ms : {10, 30, 50}) {

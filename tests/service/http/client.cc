@@ -105,7 +105,7 @@ rpc::Task<void> TestClient::receive() {
 HttpTest::HttpTest(std::size_t members)
     : cluster_(members),
       server_({.hosts = {"coord.example", "*.coord.svc"}, .limits = {}},
-              {.endpoint = member_.api().endpoint(),
+              {.endpoint = member_.api().endpoint,
                .metrics = [](const auto&) { return "coord_up 1\n"; },
                .readiness = [this]() -> kj::Promise<std::vector<Check>> {
                  return std::vector<Check>{{"disk", Status::success()}, {"quorum", ready_}};

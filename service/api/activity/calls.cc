@@ -35,8 +35,8 @@ Result<MemberId> member_called(const Context& api, std::string_view name) {
 }
 
 // Clients of ZooKeeper may share a user, and keep the names of their nodes from each other by ACLs.
-bool names_hidden_node(const Context& api, const Caller& caller, capnp::Data::Reader key) {
-  return api.gate.hides_nodes(caller, {.begin = view(key)});
+bool names_hidden_node(const Gate& gate, const Caller& caller, capnp::Data::Reader key) {
+  return gate.hides_nodes(caller, {.begin = view(key)});
 }
 
 Status check_query(Context& api, schema::ActivityQuery::Reader query, const Caller& caller) {
@@ -54,7 +54,7 @@ Status check_query(Context& api, schema::ActivityQuery::Reader query, const Call
     return make_error(ErrorCode::kInvalidArgument,
                       "the host {} is not an IP address, such as 10.0.0.7 or ::1", printable(host));
   }
-  if (names_hidden_node(api, caller, query.getPrefix())) return nodes_are_hidden(caller.user);
+  if (names_hidden_node(api.gate, caller, query.getPrefix())) return nodes_are_hidden(caller.user);
   if (query.getUser().size() == 0 || view(query.getUser()) == caller.user) return Status::success();
   return api.gate.record(caller, "Maintenance.activity", api.gate.may_administer(caller));
 }
@@ -94,7 +94,7 @@ rpc::Task<Status> gather_activity(Context& api, Flow& flow, ActivityCall call, C
     for (const auto& answer : answers) {
       if (answer.response == nullptr) continue;
       for (const auto row : answer.response->getTables()[i]) {
-        if (!names_hidden_node(api, *caller, row.getKey())) rows.push_back(row);
+        if (!names_hidden_node(api.gate, *caller, row.getKey())) rows.push_back(row);
       }
       out.setTotal(out.getTotal() + answer.response->getTotal());
     }

@@ -289,8 +289,8 @@ Error too_many_probes() {
 }
 
 // A learner that merely has no record may be running under an id of its own.
-bool is_reserved(const Context& api, MemberId id) {
-  return std::ranges::any_of(api.deps.state.members(), [id](const MemberRecord& record) {
+bool is_reserved(const State& state, MemberId id) {
+  return std::ranges::any_of(state.members(), [id](const MemberRecord& record) {
     return record.id == id && record.name.empty();
   });
 }
@@ -310,7 +310,7 @@ Status grant_place(Context& api, const std::string& address, raft::Identificatio
   found.member = place->first;
   const auto key = std::pair(core.term, found.member);
   const auto claim = api.claims.find(key);
-  if (claim == api.claims.end() ? !is_reserved(api, found.member)
+  if (claim == api.claims.end() ? !is_reserved(api.deps.state, found.member)
                                 : claim->second != found.incarnation) {
     return make_error(ErrorCode::kMemberExists,
                       "{} at {} has been started before, with another data directory",

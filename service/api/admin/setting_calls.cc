@@ -24,11 +24,11 @@ namespace {
 constexpr std::uint32_t kSettingsTimeoutMs = 1000;
 
 // SettingStatus.value, for a setting from HostProcess::list_settings(). Nothing: it is not set.
-std::optional<std::string> cluster_value(const Context& api, schema::SettingStatus::Reader own) {
+std::optional<std::string> cluster_value(const State& state, schema::SettingStatus::Reader own) {
   const auto here = own.getMembers()[0];
   if (view(here.getSource()) != "cluster") return std::nullopt;
   // A member's own report abbreviates a long list.
-  const auto& stored = api.deps.state.settings();
+  const auto& stored = state.settings();
   const auto whole = stored.find(own.getName().cStr());
   const bool is_list = own.getHidden();
   return is_list && whole != stored.end() ? whole->second : std::string(view(here.getValue()));
@@ -45,7 +45,7 @@ Status check_expected(const Context& api, const SettingChange& change,
   api.deps.process.list_settings(own);
   std::optional<std::string> current;
   for (const auto setting : own.asReader().getSettings()) {
-    if (view(setting.getName()) == change.name) current = cluster_value(api, setting);
+    if (view(setting.getName()) == change.name) current = cluster_value(api.deps.state, setting);
   }
   if (expected.getIsSet() ? current == view(expected.getValue()) : !current)
     return Status::success();
@@ -198,7 +198,7 @@ rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr
   encode_missing(answers, out);
   api.deps.process.list_settings(out);
   for (auto setting : out.getSettings()) {
-    const std::optional<std::string> value = cluster_value(api, setting);
+    const std::optional<std::string> value = cluster_value(api.deps.state, setting);
     setting.setHidden(setting.getHidden() && api.gate.restricts(*caller));
     setting.setIsSet(value.has_value());
     if (value && !setting.getHidden()) setting.setValue(to_text(*value));

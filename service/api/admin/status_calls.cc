@@ -113,16 +113,16 @@ QuotaScope quota_scope(const AccessControl& access, const std::string& name) {
 
 // Removes the quotas on prefixes that the caller may neither read nor lock, and those of others.
 // Cap'n Proto zeroes what is replaced.
-void hide_quotas(const Context& api, const Caller& caller, schema::MemberStatus::Builder status) {
-  if (!api.gate.restricts(caller)) return;
+void hide_quotas(const Gate& gate, const Caller& caller, schema::MemberStatus::Builder status) {
+  if (!gate.restricts(caller)) return;
   const auto all = status.disownQuotas();
   std::vector<schema::QuotaStatus::Reader> shown;
   for (const auto quota : all.getReader()) {
     const KeyRange keys{.kind = KeyRange::Kind::kPrefix, .begin = view(quota.getPrefix())};
     const std::string_view name = view(quota.getName());
     const bool may_see = name.starts_with("max-prefix-")
-                             ? api.gate.has_read_right(caller, keys).ok() ||
-                                   api.gate.may_lock(caller, keys, /*elections=*/false).ok()
+                             ? gate.has_read_right(caller, keys).ok() ||
+                                   gate.may_lock(caller, keys, /*elections=*/false).ok()
                              : name.starts_with("max-user-") && keys.begin == caller.user;
     if (keys.begin.empty() || may_see) shown.push_back(quota);
   }
@@ -150,7 +150,7 @@ void serve_status(Context& api, Flow&, StatusCall call, CallerPtr caller) {
   auto out = respond(api, call);
   const QuotaScope scope = quota_scope(api.deps.state.access(), caller->user);
   encode_status(api, out.initStatus(), api.gate.restricts(*caller) ? &scope : nullptr);
-  hide_quotas(api, *caller, out.getStatus());
+  hide_quotas(api.gate, *caller, out.getStatus());
 }
 
 rpc::Task<void> serve_status_of(Context& api, Flow&, StatusOfCall call, CallerPtr caller) {
@@ -162,7 +162,7 @@ rpc::Task<void> serve_status_of(Context& api, Flow&, StatusOfCall call, CallerPt
   if (answer.response == nullptr) co_return refuse(api, call, answer.error);
   call.getResults().setStatus(answer.response->getStatus());
   api.fill(call.getResults().initHeader());
-  hide_quotas(api, *caller, call.getResults().getStatus());
+  hide_quotas(api.gate, *caller, call.getResults().getStatus());
 }
 
 rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr caller) {

@@ -182,11 +182,11 @@ std::size_t answer_group_list(const Context& api, GroupListCall& call) {
   return records;
 }
 
-Status may_await_shards(Context& api, const Caller& caller, std::string_view name, LeaseId lease) {
-  Status status = api.gate.authenticate(caller);
-  if (status.ok()) status = api.gate.may_join(caller, {.begin = name});
-  if (status.ok()) status = api.gate.may_use(caller, lease);
-  return api.gate.record(caller, "Group.await", std::move(status));
+Status may_await_shards(Gate& gate, const Caller& caller, std::string_view name, LeaseId lease) {
+  Status status = gate.authenticate(caller);
+  if (status.ok()) status = gate.may_join(caller, {.begin = name});
+  if (status.ok()) status = gate.may_use(caller, lease);
+  return gate.record(caller, "Group.await", std::move(status));
 }
 
 rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call, CallerPtr caller) {
@@ -201,7 +201,7 @@ rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call,
   if (!status.ok()) co_return refuse(api, call, status.error());
   // Otherwise a lagging member could return an assignment older than one that the worker has seen.
   status = co_await api.barrier.wait(deadline);
-  if (status.ok()) status = may_await_shards(api, *caller, name, lease);
+  if (status.ok()) status = may_await_shards(api.gate, *caller, name, lease);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
   auto has_changed = [&] {
@@ -213,7 +213,7 @@ rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call,
 
   // One entry can wake a thousand workers. The scheduler spreads their answers over turns.
   auto answer = [&](Lane) {
-    status = may_await_shards(api, *caller, name, lease);
+    status = may_await_shards(api.gate, *caller, name, lease);
     if (!status.ok()) return Scheduler::Slice{.records = 1};
     OwnedShards(api.deps.state, name, lease).write_to(respond(api, call).initAssignment());
     return answered(call, 1);

@@ -160,22 +160,21 @@ void keep_allowed(const capnp::Orphan<List> all, May may, Init init) {
 }
 
 // The name alone could be an earlier user's, and this member may not have the lease yet.
-bool is_own(const Context& api, const Caller& caller, schema::LeaseInfo::Reader lease) {
-  return view(lease.getOwner()) == caller.user &&
-         api.gate.may_use(caller, LeaseId(lease.getId())).ok();
+bool is_own(const Gate& gate, const Caller& caller, schema::LeaseInfo::Reader lease) {
+  return view(lease.getOwner()) == caller.user && gate.may_use(caller, LeaseId(lease.getId())).ok();
 }
 
 // An administrator can attach any key or lock to a user's lease, and rights can be revoked.
-void hide_locks(const Context& api, const Caller& caller, schema::LeaseInfo::Builder info) {
+void hide_locks(const Gate& gate, const Caller& caller, schema::LeaseInfo::Builder info) {
   const auto may = [&](schema::LockName::Reader lock) {
-    return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
+    return gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
   };
   keep_allowed(info.disownLocks(), may, [&](unsigned size) { return info.initLocks(size); });
   keep_allowed(info.disownWaitsFor(), may, [&](unsigned size) { return info.initWaitsFor(size); });
 }
 
 void hide_names(const Context& api, const Caller& caller, schema::Lease::GetResults::Builder out) {
-  hide_locks(api, caller, out.getInfo());
+  hide_locks(api.gate, caller, out.getInfo());
   keep_allowed(
       out.disownKeys(),
       [&](capnp::Data::Reader key) { return api.gate.may_read(caller, {.begin = view(key)}); },
@@ -196,7 +195,7 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
       if (page.hasFailure()) co_return decode(page.getFailure());
       std::vector<schema::LeaseInfo::Reader> own;
       for (const auto lease : page.getLeases()) {
-        if (is_own(api, caller, lease)) own.push_back(lease);
+        if (is_own(api.gate, caller, lease)) own.push_back(lease);
         after = lease.getId();
       }
       if (own.empty() && page.getMore()) {
@@ -209,7 +208,7 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
       auto list = out.initLeases(list_size(own.size()));
       for (unsigned i = 0; i < list.size(); ++i) {
         list.setWithCaveats(i, own[i]);
-        hide_locks(api, caller, list[i]);
+        hide_locks(api.gate, caller, list[i]);
       }
       co_return Status::success();
     }

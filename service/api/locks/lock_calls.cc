@@ -166,13 +166,13 @@ std::size_t answer_job_list(const Context& api, JobListCall& call) {
   return 1 + runs;
 }
 
-Status may_inspect(const Context& api, const Caller& caller, schema::LockName::Reader lock) {
-  return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
+Status may_inspect(const Gate& gate, const Caller& caller, schema::LockName::Reader lock) {
+  return gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
 }
 
 Status check_await(Context& api, const Caller& caller, schema::Lock::AwaitParams::Reader params) {
   Status status = api.gate.authenticate(caller);
-  if (status.ok()) status = may_inspect(api, caller, params.getLock());
+  if (status.ok()) status = may_inspect(api.gate, caller, params.getLock());
   if (status.ok()) status = api.gate.may_use(caller, LeaseId(params.getLease()));
   return api.gate.record(caller, "Lock.await", std::move(status));
 }
@@ -214,7 +214,7 @@ rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, Cal
   const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
   co_await read_if_allowed(
       api, flow, call, *caller, "Lock.show", api.deadline(0), lane,
-      [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
+      [&] { return may_inspect(api.gate, *caller, call.getParams().getLock()); },
       [&] { return answered(call, answer_show(api, call)); });
 }
 
@@ -233,7 +233,7 @@ rpc::Task<void> serve_lock_history(Context& api, Flow& flow, LockHistoryCall cal
   if (!status.ok()) co_return refuse(api, call, status.error());
   co_await read_if_allowed(
       api, flow, call, *caller, "Lock.history", api.deadline(0), Lane::kListings,
-      [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
+      [&] { return may_inspect(api.gate, *caller, call.getParams().getLock()); },
       [&] { return answered(call, answer_history(api, call)); });
 }
 

@@ -121,9 +121,9 @@ CallerPtr caller_of(schema::UndecidedRenewals::Reader forwarded) {
 }
 
 // The locks of etcd and ZooKeeper are keys. Their leaked clients renew leases that have none.
-bool may_hold_lock(const Context& api, const Caller& caller, LeaseId id) {
+bool may_hold_lock(const State& state, const Caller& caller, LeaseId id) {
   if (!caller.origin->getEtcd() && !caller.origin->getTree()) return true;
-  const auto lease = api.deps.state.lease_without_locks(id);
+  const auto lease = state.lease_without_locks(id);
   return lease && lease->attached_keys > 0;
 }
 
@@ -139,7 +139,7 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller, Pace
   Duration longer(0);
   for (const std::uint64_t id : ids) {
     longer = std::max(longer, api.leases.extra_wait(renewals.leases.emplace_back(id)));
-    if (caller->holder && may_hold_lock(api, *caller, LeaseId(id)))
+    if (caller->holder && may_hold_lock(api.deps.state, *caller, LeaseId(id)))
       caller->holder->spare_connection();
   }
   renewals.deadline += longer;

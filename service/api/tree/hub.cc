@@ -40,9 +40,9 @@ bool is_same_hash(std::string_view a, std::string_view b) {
 
 // Changes when the user of that name or identity is added, or gets a password or an identity. Zero
 // if there is no such user.
-Index credentials_version(const Context& api, std::string_view name) {
-  const UserRecord* user = api.deps.state.access().user(name);
-  if (user == nullptr) user = api.deps.state.access().user_with(name);
+Index credentials_version(const State& state, std::string_view name) {
+  const UserRecord* user = state.access().user(name);
+  if (user == nullptr) user = state.access().user_with(name);
   if (user == nullptr) return {};
   Index version = std::max(user->added_at, user->password_set_at);
   for (const auto& identity : user->identities) version = std::max(version, identity.second);
@@ -273,7 +273,7 @@ Status TreeConnection::check_certificate() {
 }
 
 void TreeConnection::note_name(std::string_view user) {
-  if (!user.empty()) names_.emplace_back(user, credentials_version(api_, user));
+  if (!user.empty()) names_.emplace_back(user, credentials_version(api_.deps.state, user));
 }
 
 // A client sends its credentials once for each connection. If they have become a user's since, it
@@ -281,7 +281,7 @@ void TreeConnection::note_name(std::string_view user) {
 Status TreeConnection::check_names() const {
   if (names_.empty() || !has_default_user()) return Status::success();
   for (const auto& [name, noted] : names_) {
-    const Index version = credentials_version(api_, name);
+    const Index version = credentials_version(api_.deps.state, name);
     if (version.is_zero() || version == noted) continue;
     return make_error(ErrorCode::kUnauthenticated,
                       "user {} is new or has new credentials: log in again", printable(name));

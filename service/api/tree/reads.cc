@@ -423,15 +423,15 @@ class NodeReads {
   std::size_t slice_bytes_ = 0;
 };
 
-Status check_login(Context& api, const TreeConnection& feed, const Caller& caller) {
-  if (!feed.status().ok() || !api.gate.enabled()) return feed.status();
-  return api.gate.record(caller, kTreeReadMethod, api.gate.authenticate(caller));
+Status check_login(Gate& gate, const TreeConnection& feed, const Caller& caller) {
+  if (!feed.status().ok() || !gate.enabled()) return feed.status();
+  return gate.record(caller, kTreeReadMethod, gate.authenticate(caller));
 }
 
 // Whether this member may answer the connection from its own state now (P9).
 Status check_current(Context& api, const TreeConnection& feed, const Caller& caller) {
   const Status age = api.gate.enabled() ? api.gate.check_rules_age() : Status::success();
-  return age.ok() ? check_login(api, feed, caller) : age;
+  return age.ok() ? check_login(api.gate, feed, caller) : age;
 }
 
 }  // namespace
@@ -446,7 +446,7 @@ Result<std::size_t> read_at_once(Context& api, TreeConnection& feed, const Calle
                                  capnp::List<schema::TreeReadResult>::Builder results,
                                  unsigned index) {
   // P9: the rules were current when the read was held, which is after it began.
-  if (Status login = check_login(api, feed, *caller); !login.ok()) return login.error();
+  if (Status login = check_login(api.gate, feed, *caller); !login.ok()) return login.error();
   NodeReads reading(api, feed, caller, reads, results);
   reading.select(index);
   for (std::size_t bytes = 0;;) {

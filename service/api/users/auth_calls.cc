@@ -75,9 +75,9 @@ Status prepare_cut_off(const Context& api, schema::AuthChange::Builder change) {
 }
 
 // See `cutOffMs` of Auth.change.
-std::uint64_t cut_off_after(const Context& api, schema::AuthChange::Reader change) {
+std::uint64_t cut_off_after(const State& state, schema::AuthChange::Reader change) {
   const auto of = [&](capnp::Text::Reader name) {
-    return api.deps.state.access().cut_off(view(name)).time_ms;
+    return state.access().cut_off(view(name)).time_ms;
   };
   if (change.isAddUser()) return of(change.getAddUser().getUser());
   if (change.isRevokeLogins()) return of(change.getRevokeLogins().getUser());
@@ -274,7 +274,8 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
     if (!ensured.index.is_zero()) committed.unconfirmed = ensured.unconfirmed;
   }
   auto out = respond(api, call);
-  out.setCutOffMs(cut_off_after(api, change.isAddUser() ? change : command.getChange().asReader()));
+  out.setCutOffMs(
+      cut_off_after(api.deps.state, change.isAddUser() ? change : command.getChange().asReader()));
   service::encode(committed.unconfirmed,
                   out.initUnconfirmed(list_size(committed.unconfirmed.size())));
   if (!committed.status.ok()) api.fail(committed.status.error(), out.initFailure());

@@ -77,16 +77,16 @@ bool has_certificate_names(const ClientPeer& peer) {
 
 // Several URI names are ambiguous, and one with '#' could pose as a signed token's identity. Nor
 // may one pose as a principal.
-const UserRecord* user_of_uri(const Context& api, const ClientPeer& peer) {
+const UserRecord* user_of_uri(const State& state, const ClientPeer& peer) {
   const std::vector<std::string>& uris = peer.certificate_uris;
   if (uris.size() != 1 || uris[0].find('#') != std::string::npos) return nullptr;
   if (uris[0].starts_with(kSaslIdentityPrefix)) return nullptr;
-  return api.deps.state.access().user_with(uris[0]);
+  return state.access().user_with(uris[0]);
 }
 
 std::string why_no_uri_user(const Context& api, const ClientPeer& peer) {
   const std::vector<std::string>& uris = peer.certificate_uris;
-  if (uris.empty() || user_of_uri(api, peer) != nullptr) return {};
+  if (uris.empty() || user_of_uri(api.deps.state, peer) != nullptr) return {};
   if (uris.size() > 1) return "the client certificate has several URI names, and so no identity";
   return fmt::format("the client certificate's URI name {:?} is no user's identity", uris[0]);
 }
@@ -167,11 +167,12 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
   const auto by_name = [&] {
     return api.deps.state.access().authenticate({.user = name, .certificate = reference});
   };
-  if (user_of_uri(api, peer) == nullptr && !by_name().ok() && !api.gate.is_certainly_off()) {
+  if (user_of_uri(api.deps.state, peer) == nullptr && !by_name().ok() &&
+      !api.gate.is_certainly_off()) {
     const Status current = co_await api.gate.catch_up();
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
   }
-  if (const UserRecord* user = user_of_uri(api, peer)) {
+  if (const UserRecord* user = user_of_uri(api.deps.state, peer)) {
     identity.user = user->name;
     identity.proof.added_at = user->identities.at(peer.certificate_uris[0]);
     co_return end_with_certificate(connection, identity);

@@ -61,11 +61,11 @@ UserLogins merge_logins(const std::vector<MemberAnswer<LoginsResults>>& answers)
 }
 
 // A mistyped name would otherwise look like a user whose clients have all gone.
-Status check_logins_query(const Context& api, schema::Maintenance::LoginsParams::Reader params) {
+Status check_logins_query(const State& state, schema::Maintenance::LoginsParams::Reader params) {
   const std::string_view user = view(params.getUser());
   if (user.empty() && !params.getReconnect()) return Status::success();
   if (Status valid = validate_user_name(user); !valid.ok()) return valid;
-  if (api.deps.state.access().user(user) != nullptr) return Status::success();
+  if (state.access().user(user) != nullptr) return Status::success();
   return make_error(ErrorCode::kUserNotFound, "there is no user {}", printable(user));
 }
 
@@ -78,7 +78,7 @@ rpc::Task<void> serve_logins(Context& api, Flow& flow, LoginsCall call, CallerPt
     if (params.getReconnect()) api.certificate_logins->reconnect(user);
     co_return encode_logins(api.certificate_logins->list(user), respond(api, call).initLogins());
   }
-  if (Status valid = check_logins_query(api, params); !valid.ok())
+  if (Status valid = check_logins_query(api.deps.state, params); !valid.ok())
     co_return refuse(api, call, valid.error());
   // One at a time for each connection, which bounds the memory of the answers.
   const rpc::FifoMutex::Guard guard =

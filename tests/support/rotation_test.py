@@ -3,6 +3,7 @@
 import os
 import re
 import runpy
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -74,6 +75,49 @@ class Rotation(unittest.TestCase):
         script = runpy.run_path(str(ROOT / ".ci/sanitized"))
         self.assertEqual({test.name for each in range(script["ROUNDS"]) for test in script["choose"](self.tests, each)},
                          {test.name for test in script["choose"](self.tests, None)})
+
+
+class Due(unittest.TestCase):
+    script = runpy.run_path(str(ROOT / ".ci/due"))
+    rotation = re.findall(r"(?m)^Part: (.*)", plan(0))
+
+    def turns(self, *changed):
+        """The part and the round of each turn."""
+        covering, count = self.script["covering"](changed), len(self.rotation)
+        return [(self.script["choose"](covering, self.rotation[turn % count], turn), turn // count)
+                for turn in range(count * 300)]
+
+    def test_one_subject_always_has_its_part(self):
+        for path, part in [("client/go/client.go", "programs+benchmarks"), ("raft/transport/link.cc", "asan-server"),
+                           ("service/packaging/postinst", "packages+containers"),
+                           ("service/packaging/wheels", "portable")]:
+            self.assertTrue((ROOT / path).exists() and part in self.rotation, path)
+            self.assertEqual({name for name, _ in self.turns("raft/core/log.cc", path)}, {part})
+
+    def test_other_changes_follow_the_rotation(self):
+        turns = self.turns("raft/core/log.cc", "client/go/README.md", "service/packaging/site/mkdocs.yml")
+        self.assertEqual([name for name, _ in turns], self.rotation * 300)
+
+    def test_wide_changes_reach_each_share_of_each_part(self):
+        paths = ["client/lib/core.cc", "schema/rpc/loop.cc", "service/packaging/postinst", "service/packaging/wheels"]
+        for count in 2, 3, 4:
+            self.assertEqual({(name, number % 6) for name, number in self.turns(*paths[:count])},
+                             {(name, share) for name in self.rotation for share in range(6)})
+
+    def test_the_run_takes_the_chosen_part_and_names_the_others(self):
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(ROOT / ".ci", root / ".ci")
+        (root / "tests/releases").mkdir(parents=True)
+        shutil.copy(ROOT / "tests/releases/releases.py", root / "tests/releases")
+
+        def output(changed):  # until the part's first script, which is missing
+            for name, command in ("setup", ""), ("optional-programs", ""), ("changed", f"printf '{changed}'"):
+                (root / ".ci" / name).write_text(f"#!/bin/sh\n{command}")
+            return subprocess.run([root / ".ci/run", "--only"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                  text=True, env=os.environ | {"COORD_CI_TURN": "1"}).stdout
+
+        self.assertIn("\nPart: packages+containers\n", output("tests/package/run"))
+        self.assertRegex(output("tests/package/run\nclient/lib/core.cc"), r"\.ci/run --only (programs|packages)\+")
 
 
 if __name__ == "__main__":

@@ -28,6 +28,24 @@ macro(coord_find_capnp)
   endif()
 endmacro()
 
+# coord_find_targets(OUT FOLDER TYPES): the targets in and below the folder whose type matches that regex.
+function(coord_find_targets out folder types)
+  set(found "")
+  get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
+  foreach(target IN LISTS targets)
+    get_target_property(type ${target} TYPE)
+    if(type MATCHES ${types})
+      list(APPEND found ${target})
+    endif()
+  endforeach()
+  get_directory_property(children DIRECTORY ${folder} SUBDIRECTORIES)
+  foreach(child IN LISTS children)
+    coord_find_targets(below ${child} ${types})
+    list(APPEND found ${below})
+  endforeach()
+  set(${out} ${found} PARENT_SCOPE)
+endfunction()
+
 # coord_library(NAME SOURCES a.cc ... [COLD b.cc ...] DEPS lib ...): the static library of one subfolder.
 # Dependencies are public: what a library may use is decided by the lint test, not hidden here.
 # COLD: sources in which frequent requests spend almost no time; see coord_optimize_little.

@@ -14,6 +14,7 @@ add_dependencies(first_tier coordd coordctl)
 function(coord_test name)
   cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS;SLOW;ALONE;TIMING" ${ARGN})
   add_executable(${name} ${arg_SOURCES})
+  set_property(GLOBAL APPEND PROPERTY coord_test_programs ${name})
   target_link_libraries(${name} PRIVATE ${arg_DEPS} GTest::gtest_main GTest::gmock rapidcheck
                                         rapidcheck_gtest)
   if(NOT arg_OPTIMIZED)
@@ -64,6 +65,24 @@ function(coord_tests_run)
     add_custom_target(${programs} ALL)
   endif()
   add_dependencies(${programs} ${ARGN})
+endfunction()
+
+# The target `script_programs`, which tests/run -R builds for a script. Scripts share modules, and do not declare all
+# that they start. So it has the whole default build, except for the programs that are tests themselves.
+function(coord_define_script_programs)
+  add_custom_target(script_programs)
+  add_dependencies(script_programs installable)
+  coord_find_targets(programs ${PROJECT_SOURCE_DIR} "EXECUTABLE|MODULE_LIBRARY")
+  get_property(tests GLOBAL PROPERTY coord_test_programs)
+  list(REMOVE_ITEM programs ${tests} coord-sim coord-exhaust)
+  foreach(program IN LISTS programs)
+    get_target_property(excluded ${program} EXCLUDE_FROM_ALL)
+    get_target_property(folder ${program} SOURCE_DIR)
+    get_directory_property(folder_excluded DIRECTORY ${folder} EXCLUDE_FROM_ALL)
+    if(NOT excluded AND NOT folder_excluded)
+      add_dependencies(script_programs ${program})
+    endif()
+  endforeach()
 endfunction()
 
 # coord_python_test(NAME SCRIPT [ARGUMENT...] [FIRST_TIER | TIMING]): an integration test on tests/support/harness.py,

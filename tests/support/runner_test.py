@@ -94,6 +94,92 @@ class Setup(unittest.TestCase):
         self.assertEqual(configured(), ["tests ON, A=2"])
 
 
+class Project(unittest.TestCase):
+    """A small project with Coord's scripts, presets and CMake modules."""
+
+    def create(self, lines, sources):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(ROOT / ".ci", self.root / ".ci")
+        (self.root / "tests").mkdir()
+        (self.root / "tests/support").symlink_to(ROOT / "tests/support")
+        for name in "CMakePresets.json", "tests/run":
+            shutil.copy(ROOT / name, self.root / name)
+        lines = ["cmake_minimum_required(VERSION 4.4)", "project(small CXX)", f"set(CMAKE_MODULE_PATH {ROOT}/.cmake)",
+                 "include(coord)", "set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)", *lines]
+        for name, text in (sources | {"CMakeLists.txt": "\n".join(lines), ".ci/packages": ""}).items():
+            (self.root / name).write_text(text)
+
+    def call(self, *command):
+        done = subprocess.run(command, cwd=self.root, capture_output=True, text=True,
+                              env=os.environ | {"COORD_CMAKE_ARGS": ""})
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+
+class Batches(Project):
+    def edit(self, *numbers):
+        """Returns what a plain build compiles: the number of each source, or "batch" and its number."""
+        for number in numbers:
+            (self.root / f"{number}.cc").write_text(f"int f{number}() {{ return 1; }}")
+        objects = re.findall(r"Building CXX object \S+/(\S+)", self.call("ninja", "-C", "build/dev"))
+        return {("batch " if "unity" in name else "") + re.search(r"\d+", name)[0] for name in objects}
+
+    def test_an_edited_source_leaves_its_batch_and_moves_no_other(self):
+        sources = {f"{number}.cc": "" for number in range(30)}
+        self.create(["set(CMAKE_UNITY_BUILD ON)", f"add_library(library {' '.join(sources)})", "include(edited)"],
+                    sources)
+        self.call("cmake", "--preset", "dev")
+        self.assertEqual(self.edit(), {"batch 0", "batch 1", "batch 2"})
+        self.assertEqual(self.edit(1), {"1", "batch 0"})
+        self.assertEqual(self.edit(1), {"1"})
+        self.assertEqual(self.edit(1, 29), {"1", "29", "batch 2"})
+        self.call("cmake", "--preset", "dev")
+        self.assertEqual(self.edit(), set())
+        self.assertEqual(self.edit(*range(12, 17)), {"batch 1"}, "a pull or a sweep")
+        for first in 2, 6, 12:
+            self.edit(*range(first, first + 4))
+        self.assertEqual(self.edit(16, 17, 18), {"16", "17", "18", "batch 1", "batch 0"}, "the oldest returns")
+        self.assertEqual(self.edit(29), {"29"})
+
+
+class Selection(Project):
+    # GoogleTest's own headers would take seconds for each build.
+    FRAMEWORK = r"""extern "C" int puts(const char*);
+        #define TEST(suite, name) int suite##name = puts(#suite ".\n  " #name);
+        #define TEST_P(suite, name) int suite##name = puts("Each/" #suite ".\n  " #name "/Red");
+        int main() {}
+        """
+
+    def built_for(self, pattern, passes):
+        output = self.call("tests/run", "-R", pattern)
+        self.assertIn(f"\n{passes} passed, 0 failed", output)
+        return set(re.findall(r"Linking CXX \D+ bin/(\S+)", output))
+
+    def test_a_pattern_builds_what_its_tests_run(self):
+        tests = {"one": "TEST(One, Works)", "two": "TEST(Two, Works)", "colour": "TEST_P(Colour, Shows)",
+                 "shade": "TEST_P(Shade, Shows)"}
+        self.create(["enable_testing()", "include(GoogleTest)", "include(tests)", "add_custom_target(installable)",
+                     *(f"add_library({name} INTERFACE IMPORTED)"
+                       for name in ("GTest::gtest_main", "GTest::gmock", "rapidcheck", "rapidcheck_gtest")),
+                     *(f"add_executable({name} main.cc)" for name in ("coordd", "coordctl", "coord-sim")),
+                     "add_executable(on_request EXCLUDE_FROM_ALL main.cc)", "add_library(preloaded MODULE main.cc)",
+                     "set_target_properties(preloaded PROPERTIES LIBRARY_OUTPUT_DIRECTORY bin)",
+                     *(f"coord_test({name} SOURCES {name}.cc LABELS unit)" for name in tests),
+                     "add_test(NAME coord-sim.seeds COMMAND coord-sim)", "coord_python_test(Script script.py)",
+                     "coord_define_script_programs()"],
+                    {f"{name}.cc": f"{self.FRAMEWORK}\n{test}" for name, test in tests.items()} |
+                    {"main.cc": "int main() {}", "script.py": ""})
+        self.assertEqual(self.built_for(r"^One\.Works$", passes=1), {"one"})
+        with open(self.root / "one.cc", "a") as source:
+            source.write("\n#define PROPERTY TEST\nPROPERTY(One,\n         IsNew)")
+        self.assertEqual(self.built_for("IsNew|seeds", passes=2), {"one", "coord-sim"})
+        self.assertEqual(self.built_for("Script|Colour.Shows", passes=2),
+                         {"coordd", "coordctl", "libpreloaded.so", "colour"})
+        (self.root / "colour.cc").touch()
+        self.assertEqual(self.built_for("Colour.Shows/Red", passes=1), {"colour"})
+        self.assertEqual(self.built_for("Shade.Shows/Red", passes=1), {"shade", "two"}, "no known name matches")
+
+
 class Share(unittest.TestCase):
     TESTS = [*(Test(0, f"Http{number}", ["slow"], []) for number in range(8)), Test(0, "EtcdKv", ["timing"], []),
              Test(0, "Edited", ["slow"], [str(ROOT / "tests/a.py")]),

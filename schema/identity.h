@@ -45,7 +45,7 @@ struct PrincipalParts {
 
 // A name with escapes or further parts stays whole, so that it cannot pass for another.
 inline PrincipalParts split_principal(std::string_view name) {
-  if (name.find('\\') != name.npos || std::ranges::count(name, '/') > 1) return {name};
+  if (name.contains('\\') || std::ranges::count(name, '/') > 1) return {name};
   const std::size_t at = std::min(name.find('@'), name.size());
   const std::size_t slash = std::min(name.find('/'), at);
   return {name.substr(0, slash), name.substr(slash, at - slash), name.substr(at)};
@@ -63,14 +63,14 @@ inline bool is_spiffe_id(std::string_view uri) {
 
 // Whether a password may be a signed token: `{` in base64, and further parts.
 inline bool looks_like_jwt(std::string_view text) {
-  return (text.starts_with("ey") || text.starts_with("ew")) && text.find('.') != text.npos;
+  return (text.starts_with("ey") || text.starts_with("ew")) && text.contains('.');
 }
 
 // Errors: kInvalidArgument.
 inline Status validate_identity(std::string_view text) {
   const std::size_t hash = text.find('#');
   const std::size_t split = hash == text.npos ? text.find(':') : hash;
-  if (split == text.npos && text.find('@') != text.npos) {
+  if (split == text.npos && text.contains('@')) {
     return make_error(ErrorCode::kInvalidArgument,
                       "{} is not a valid identity: write a Kerberos principal as sasl:PRINCIPAL",
                       printable(text));

@@ -38,7 +38,7 @@ inline constexpr std::array<std::string_view, 4> kBuiltInPaths = {kRootPath, kSy
                                                                   kConfigPath, "/zookeeper/quota"};
 
 inline bool is_built_in(std::string_view path) {
-  return std::ranges::find(kBuiltInPaths, path) != kBuiltInPaths.end();
+  return std::ranges::contains(kBuiltInPaths, path);
 }
 
 // Requires a slash in the path. The root is its own parent.

@@ -332,8 +332,7 @@ void Sessions::tidy(const std::shared_ptr<LiveSession>& session) {
   std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
   const Instant now = environment_.clock();
   if (session->names.empty() && holds_of(*session).empty() &&
-      now - session->last_used > Duration(session->ttl) &&
-      std::ranges::count(extra_, session) > 0) {
+      now - session->last_used > Duration(session->ttl) && std::ranges::contains(extra_, session)) {
     tasks_.add(close(session, now + kRevokeTimeout).promise().ignoreResult());
   } else if (session->unacknowledged_bytes > kUnacknowledgedBytesMax &&
              !session->has_outstanding()) {

@@ -154,8 +154,7 @@ void JsonWriter::escape(std::uint32_t point) {
   out_ += '\\';
   if (point == '"' || point == '\\') {
     out_ += static_cast<char>(point);
-  } else if (point >= '\b' && point <= '\r' &&
-             style_.letters.find(kLetters[point - '\b']) != std::string_view::npos) {
+  } else if (point >= '\b' && point <= '\r' && style_.letters.contains(kLetters[point - '\b'])) {
     out_ += kLetters[point - '\b'];
   } else {
     out_ += 'u';

@@ -88,7 +88,7 @@ inline Result<std::vector<std::string>> list_if_exists(FileSystem& files,
   auto names = files.list(directory);
   if (names.ok()) return names;
   const auto beside = files.list(directory.parent_path());
-  if (!beside.ok() || std::ranges::count(*beside, directory.filename().string()) > 0) return names;
+  if (!beside.ok() || std::ranges::contains(*beside, directory.filename().string())) return names;
   return std::vector<std::string>();
 }
 

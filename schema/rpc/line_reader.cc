@@ -63,7 +63,7 @@ Result<std::optional<std::string_view>> LineReader::next() {
 
 Result<std::optional<std::string_view>> LineReader::finish_line() const {
   std::string_view line = line_;
-  if (line.find('\0') != line.npos) {
+  if (line.contains('\0')) {
     return make_error(ErrorCode::kInvalidArgument, "{}, or unpack it if it is compressed",
                       kNotUtf8);
   }

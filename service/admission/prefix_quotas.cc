@@ -70,7 +70,7 @@ auto PrefixQuotas::covering(std::string_view name, std::string_view space) const
       if (key.size() < shortest) return;
       if (key.size() < before.size()) {
         at = quotas.upper_bound(key);
-      } else if (std::ranges::count(found, at->second) == 0) {
+      } else if (!std::ranges::contains(found, at->second)) {
         found.push_back(at->second);
       }
     }

@@ -121,7 +121,7 @@ class Relay<Params, Results>::Batch final {
            bytes_ + outgoing.bytes <= kSharedBytesMax;
   }
   bool has_call_of(const Flow* flow) const {
-    return std::ranges::count(parts_, flow, &Part::flow) > 0;
+    return std::ranges::contains(parts_, flow, &Part::flow);
   }
 
   // The answer is valid as long as the batch.

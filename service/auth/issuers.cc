@@ -163,7 +163,7 @@ rpc::Task<void> Issuers::follow_files() {
       deps_.inform(fmt::format("read jwt-issuers again; signing keys: {}", next->signers.size()));
     }
     for (const std::string& warning : next->warnings) {
-      if (std::ranges::count(logged, warning) == 0) deps_.warn(warning);
+      if (!std::ranges::contains(logged, warning)) deps_.warn(warning);
     }
     if (std::exchange(files_, next)->texts != next->texts) combine();
   }

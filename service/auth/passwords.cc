@@ -59,7 +59,7 @@ Result<bool> bcrypt_verify(std::string hash, std::string_view password) {
   constexpr std::size_t kBytesHashed = 72;
   password = password.substr(0, kBytesHashed);
   // crypt_rn() would take it for the password's end.
-  if (password.find('\0') != std::string_view::npos) return false;
+  if (password.contains('\0')) return false;
   // Other libraries' "2a" is this one's "2b": its own "2a" treats some non-ASCII bytes specially.
   hash[2] = 'b';
   const auto work = std::make_unique<crypt_data>();

@@ -95,8 +95,7 @@ Result<bool> marker_exists(const fs::path& file) {
 
 // Version 0.2 gave this reason for healthy files too. Opening the state checks its length again.
 bool blames_short_state_file(std::string_view why) {
-  return why.find("the file is truncated: it has ") != std::string_view::npos &&
-         why.find(" bytes, and should have ") != std::string_view::npos;
+  return why.contains("the file is truncated: it has ") && why.contains(" bytes, and should have ");
 }
 
 }  // namespace

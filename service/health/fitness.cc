@@ -19,7 +19,7 @@ constexpr std::array kGravestFirst = {Ailment::kUnreachable, Ailment::kStall,   
 
 bool reaches(const Examination& facts, MemberId from, MemberId to) {
   const auto vitals = facts.vitals.find(from);
-  return vitals != facts.vitals.end() && std::ranges::count(vitals->second.unreached, to) == 0;
+  return vitals != facts.vitals.end() && !std::ranges::contains(vitals->second.unreached, to);
 }
 
 bool are_linked(const Examination& facts, MemberId one, MemberId other) {

@@ -29,7 +29,7 @@ void PeerClocks::note(MemberId peer, Time time, const std::vector<MemberId>& vot
   if (time.wall_ms == 0 || time.wall_ms > kYear3000Ms) return;
   readings_[peer] = {.offset = offset_of(time), .expires = time.boot + kReadingLifetime};
   std::erase_if(readings_, [&](const auto& entry) {
-    return entry.second.expires <= time.boot || std::ranges::count(voters, entry.first) == 0;
+    return entry.second.expires <= time.boot || !std::ranges::contains(voters, entry.first);
   });
   majority_.reset();
   for (const auto& [member, reading] : readings_) {

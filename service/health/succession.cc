@@ -74,7 +74,7 @@ rpc::Task<bool> Succession::refresh() {
 
 bool Succession::can_take_over(const raft::CoreStatus& core, MemberId member) const {
   const auto earlier = transfers_.find(member);
-  return std::ranges::count(core.configuration.voters, member) > 0 && is_active(core, member) &&
+  return std::ranges::contains(core.configuration.voters, member) && is_active(core, member) &&
          !core.peers.at(member).snapshot && !deps_.peers.members().at(member).stopping &&
          (earlier == transfers_.end() || earlier->second.avoid_until <= deps_.clock.now());
 }
@@ -88,7 +88,7 @@ MemberId Succession::choose(const std::vector<MemberId>& among) const {
   };
   MemberId best;
   for (const auto& [member, report] : deps_.peers.voters()) {
-    if (std::ranges::count(among, member) == 0 || !can_take_over(core, member)) continue;
+    if (!std::ranges::contains(among, member) || !can_take_over(core, member)) continue;
     if (best.is_zero() || rank(member) > rank(best)) best = member;
   }
   return best;

@@ -34,7 +34,7 @@ std::string_view source_of(std::string_view name) {
 
 // Suggests the equivalent of another store's parameter, among the arguments `known`.
 std::string_view replacement_of(std::string_view name, const std::vector<std::string_view>& known) {
-  const auto takes = [&](std::string_view each) { return std::ranges::count(known, each) != 0; };
+  const auto takes = [&](std::string_view each) { return std::ranges::contains(known, each); };
   if (lists("ttl,ttl_ms,expire,expires", name) && takes("lease")) {
     if (takes("ttl")) return ": did you mean \"ttl\", with a duration such as 10s?";
     return ": a key expires with its lease, so pass the id from POST /v1/leases?ttl=10s as "
@@ -142,7 +142,7 @@ Arguments::~Arguments() = default;
 void Arguments::add_body(std::string_view body, std::size_t values_max) {
   if (body.find_first_not_of(" \t\r\n") == std::string_view::npos) return;
   // The library would take a NUL for the end of the input, and ignore the rest.
-  if (body.find('\0') != std::string_view::npos) {
+  if (body.contains('\0')) {
     return fail(make_error(ErrorCode::kInvalidArgument,
                            "the body contains a NUL byte: it must be JSON in UTF-8"));
   }
@@ -203,7 +203,7 @@ std::optional<std::string> Arguments::secret(std::string_view name) {
 std::optional<std::string> Arguments::text(std::string_view name) {
   constexpr std::string_view kComplaint = "must be UTF-8 text without NUL";
   auto text = scalar(name, kComplaint);
-  if (!text || (is_utf8(*text) && text->find('\0') == std::string::npos)) return text;
+  if (!text || (is_utf8(*text) && !text->contains('\0'))) return text;
   reject(name, kComplaint);
   return std::nullopt;
 }
@@ -316,7 +316,7 @@ Status Arguments::finish() {
 }
 
 void Arguments::add(Argument argument) {
-  if (std::ranges::count(arguments_, argument.name, &Argument::name) != 0) {
+  if (std::ranges::contains(arguments_, argument.name, &Argument::name)) {
     return reject(argument.name, "is given more than once");
   }
   if (arguments_.size() == kArgumentsMax) return reject(argument.name, "is one argument too many");

@@ -19,7 +19,7 @@ Status read_credentials(std::string_view authorization, schema::Credentials::Bui
     return frontend::set_token(value, out);
   }
   auto pair = equals_ignoring_case(scheme, "Basic") ? from_base64(value) : std::nullopt;
-  if (!pair || pair->find(':') == std::string::npos) {
+  if (!pair || !pair->contains(':')) {
     return make_error(ErrorCode::kUnauthenticated,
                       "the Authorization header must be Bearer TOKEN, or Basic with USER:PASSWORD "
                       "in base64");

@@ -25,7 +25,7 @@ Response file_response(const Request& request, std::string_view name) {
     return problem(404, "unknownRoute", "there is no file " + printable(name));
   // Searching also finds the weak tag that a compressing proxy makes of it.
   const std::string_view cached = request.header(Header::kIfNoneMatch).value_or("");
-  const bool unchanged = cached == "*" || cached.find(file->etag) != std::string_view::npos;
+  const bool unchanged = cached == "*" || cached.contains(file->etag);
   Response response =
       unchanged ? Response("", "", 304) : Response(type_of_file(name), std::string(file->content));
   response.add_header("ETag", file->etag);

@@ -300,7 +300,7 @@ Status remove_from_cluster(Dialer dialer, const ServerConfig& config,
 Status check_names_and_addresses(const ClusterInfo& cluster, const ServerConfig& config,
                                  const std::vector<MemberRecord>& previous) {
   for (const MemberRecord& member : cluster.members) {
-    const bool is_previous = std::ranges::count(previous, member.id, &MemberRecord::id) > 0;
+    const bool is_previous = std::ranges::contains(previous, member.id, &MemberRecord::id);
     const bool has_our_address = member.peer_address == config.advertise_peer;
     if (!is_previous && has_our_address) {
       return make_error(ErrorCode::kMemberExists,
@@ -413,7 +413,7 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
   if (Status status = check_that_none_runs(dialer, config, next.others, previous); !status.ok())
     return status;
   const Identity fresh = new_identity(cluster, config.name);
-  if (std::ranges::count(previous, config.name, &MemberRecord::name) > 0) {
+  if (std::ranges::contains(previous, config.name, &MemberRecord::name)) {
     Status status = check_that_it_can_be_added(dialer, config, fresh, next.others, peer_port, tls);
     if (!status.ok()) return status;
   }

@@ -250,7 +250,7 @@ std::vector<std::string> lost_majority(const RosterFacts& facts) {
     if (server->enrolment.applies || server->empty) lost.push_back(member.name);
   }
   const auto remains = [&lost](const Seat& member) {
-    return std::ranges::count(lost, member.name) == 0;
+    return !std::ranges::contains(lost, member.name);
   };
   const auto has_leader = [](const auto& each) {
     return each.second.ok() && !each.second->enrolment.leader_address.empty();

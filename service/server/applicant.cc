@@ -392,7 +392,7 @@ class Applicant::Impl {
 bool Applicant::can_replace(const Error& error) {
   return error.code == ErrorCode::kMemberRemoved ||
          (error.code == ErrorCode::kCorrupt &&
-          error.message.find(LocalMembership::kHasLostEntries) == std::string::npos);
+          !error.message.contains(LocalMembership::kHasLostEntries));
 }
 
 Applicant::Storage Applicant::real_storage(OpenDatabase open) {

@@ -255,7 +255,7 @@ ClientPeer ClientPort::describe(const rpc::Remote& remote) const {
   peer.is_exposed = remote.is_exposed && !remote.certificate;
   // A socket for both families reports an IPv4 client in IPv6's notation.
   constexpr std::string_view kMapped = "[::ffff:";
-  if (peer.address.starts_with(kMapped) && peer.address.find('.') != std::string::npos) {
+  if (peer.address.starts_with(kMapped) && peer.address.contains('.')) {
     peer.address.erase(peer.address.find(']'), 1).erase(0, kMapped.size());
   }
   if (remote.certificate) {

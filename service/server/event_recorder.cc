@@ -20,10 +20,10 @@ constexpr seconds kStartGrace{5};
 constexpr std::uintmax_t kEventFileBytesMax = 2 * limits::kMiB;
 
 std::string explain_outage(const std::string& error) {
-  if (error.find("Connection refused") != std::string::npos) {
+  if (error.contains("Connection refused")) {
     return fmt::format("its process is not running ({})", error);
   }
-  if (error.find("timed out") != std::string::npos) {
+  if (error.contains("timed out")) {
     return fmt::format("it does not respond ({})", error);
   }
   return error;
@@ -175,7 +175,7 @@ void EventRecorder::poll() {
   }
   const auto before = std::exchange(certificate_warnings_, deps_.tls.certificate_warnings());
   for (const std::string& warning : certificate_warnings_) {
-    if (std::ranges::count(before, warning) > 0) continue;
+    if (std::ranges::contains(before, warning)) continue;
     log_.announce({.kind = event_kind::kCertificate,
                    .member = name,
                    .text = fmt::format("on {}, {}", name, warning),

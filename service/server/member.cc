@@ -287,7 +287,7 @@ void Member::listen(MemberParts& parts) {
   // A member publishes its record once it has joined. A restored state is whole before that.
   const std::vector<MemberRecord> members = state_->members();
   const bool is_restored = !membership_.participates() && !state_->revision().is_zero();
-  if (!is_restored && std::ranges::count(members, api_->options.self, &MemberRecord::id) == 0) {
+  if (!is_restored && !std::ranges::contains(members, api_->options.self, &MemberRecord::id)) {
     api_->gate.distrust_state();
   }
   if (!config_.insecure) clients_->guard_exposed_ports();

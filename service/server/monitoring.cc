@@ -512,7 +512,7 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
     const raft::CoreStatus core = deps_.node.status();
     const auto& voters =
         core.configuration.is_joint() ? core.configuration.outgoing : core.configuration.voters;
-    add("voter", std::ranges::count(voters, core.self) > 0
+    add("voter", std::ranges::contains(voters, core.self)
                      ? std::nullopt
                      : std::optional<std::string>("this member does not vote yet"));
   }

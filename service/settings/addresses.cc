@@ -35,7 +35,7 @@ Result<std::vector<std::string>> parse_hosts(std::string_view text) {
   auto hosts = split_list(text);
   if (!hosts) return hosts;
   for (std::string& host : *hosts) {
-    if (!rpc::check_address(host + ":1").ok() || host.find(':') != std::string::npos) {
+    if (!rpc::check_address(host + ":1").ok() || host.contains(':')) {
       return make_error(ErrorCode::kInvalidArgument,
                         "{} is not a host name: give it without a scheme or a port",
                         printable(host));

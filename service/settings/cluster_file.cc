@@ -44,7 +44,7 @@ Status add_members(ClusterFile& file, const std::string& key, const std::string&
     return bad_file(fmt::format("a cluster has at most {} {}", count_max, key));
   }
   for (const auto& [name, address] : *members) {
-    if (is_member_list(lower_case(name)) && address.find('=') != std::string::npos) {
+    if (is_member_list(lower_case(name)) && address.contains('=')) {
       return bad_file("remove the comma before " + name + ", which must begin a line of its own");
     }
     if (address.ends_with(":0")) return bad_file(fmt::format("{} needs a port other than 0", name));

@@ -304,7 +304,7 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
     // The client port serves etcd's clients anyway.
     std::erase(config.listen_etcd, config.listen_client);
     // Not ignored likewise: the operator may count on that address serving nothing else.
-    if (std::ranges::count(config.listen_zookeeper, config.listen_client) != 0) {
+    if (std::ranges::contains(config.listen_zookeeper, config.listen_client)) {
       return invalid(
           "{}: {} is also listen-client, which serves ZooKeeper's clients among others: remove "
           "listen-zookeeper, or give it another port",
@@ -381,9 +381,8 @@ Status derive_tls_policy(const Values& values, ServerConfig& config) {
                    location_of(values, {"metrics-tls-mode"}));
   }
   for (const std::string& suite : config.tls_ciphers) {
-    if (std::ranges::count(rpc::kTls12Suites, suite) +
-            std::ranges::count(rpc::kTls13Suites, suite) ==
-        0) {
+    if (!std::ranges::contains(rpc::kTls12Suites, suite) &&
+        !std::ranges::contains(rpc::kTls13Suites, suite)) {
       return invalid("{}: {} is not one of {}, {}", location_of(values, {"tls-ciphers"}),
                      printable(suite), fmt::join(rpc::kTls12Suites, ", "),
                      fmt::join(rpc::kTls13Suites, ", "));

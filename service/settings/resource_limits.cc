@@ -74,8 +74,7 @@ double least_limit(const std::filesystem::path& root, const std::filesystem::pat
     const std::size_t end = line.find(":/", begin);
     if (end == std::string::npos) continue;
     const std::string controllers = line.substr(begin, end - begin);
-    const bool is_v1 =
-        ("," + controllers + ",").find("," + controller.name + ",") != std::string::npos;
+    const bool is_v1 = ("," + controllers + ",").contains("," + controller.name + ",");
     if (!is_v1 && !controllers.empty()) continue;
     // A container may see its own group as the root, under the full name. So missing groups are
     // skipped. A v1 hierarchy is mounted under the names of all its controllers, or of one.
@@ -110,7 +109,7 @@ void keep_memory_out_of_core_dumps(const std::filesystem::path& filter) {
   unsigned mask = 0;
   std::ifstream(filter) >> std::hex >> mask;
   // ELF headers identify the build.
-  if (std::ranges::count(kKernelDefaults, mask) > 0) std::ofstream(filter) << "0x10";
+  if (std::ranges::contains(kKernelDefaults, mask)) std::ofstream(filter) << "0x10";
 }
 
 double cgroup_processors(const std::filesystem::path& root,

@@ -635,7 +635,7 @@ bool has_shell_expansion(std::string_view path) {
   if (path.starts_with('~')) return true;
   for (std::size_t at = 0; (at = path.find('$', at)) != std::string_view::npos; ++at) {
     const char next = at + 1 < path.size() ? path[at + 1] : ' ';
-    if (std::string_view("{(_").find(next) != std::string_view::npos) return true;
+    if (std::string_view("{(_").contains(next)) return true;
     if (std::isalpha(static_cast<unsigned char>(next)) != 0) return true;
   }
   return false;
@@ -847,7 +847,7 @@ const Setting* find_setting(std::string_view written) {
 std::string suggest_name(std::string_view written) {
   const std::string name = canonical_name(written);
   if (name == "conf" || name == "config-file") return "config";
-  if (std::ranges::count(settings(), name, &Setting::name) != 0) return name;
+  if (std::ranges::contains(settings(), name, &Setting::name)) return name;
   std::vector<std::string> names = {"config"};
   for (const Setting& setting : settings()) {
     if (setting.name.starts_with(name + "-")) return setting.name;
@@ -911,7 +911,7 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
     case Kind::kUrl:
       return parse_url(written);
     case Kind::kWord:
-      if (written.find(',') == written.npos) return std::string(written);
+      if (!written.contains(',')) return std::string(written);
       return make_error(ErrorCode::kInvalidArgument, "expected one name, not a list");
     case Kind::kIssuers:
       return read_issuers(written);

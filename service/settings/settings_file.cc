@@ -80,7 +80,7 @@ class Parser {
     return rest.substr(0, rest.find('\n'));
   }
   void skip_blanks() {
-    while (kBlanks.find(peek()) != std::string_view::npos) ++at_;
+    while (kBlanks.contains(peek())) ++at_;
   }
   // Skips blanks and a comment first.
   bool line_ends() {
@@ -231,7 +231,7 @@ class Parser {
     for (int depth = 0; end < line.size(); ++end) {
       const char c = line[end];
       if (begins_comment(c)) {
-        if (end == 0 || kBlanks.find(line[end - 1]) != std::string_view::npos) break;
+        if (end == 0 || kBlanks.contains(line[end - 1])) break;
         return syntax_error(std::string("put quotes around the value if the ") + c +
                             " belongs to it, or a blank before it if it begins a comment");
       }
@@ -249,7 +249,7 @@ class Parser {
       return syntax_error("expected NAME = VALUE, with one =");
     }
     // All typographic quotes (U+2018..U+201F) start with these two bytes.
-    if (value.find('"') != std::string_view::npos || value.starts_with("\xE2\x80")) {
+    if (value.contains('"') || value.starts_with("\xE2\x80")) {
       return syntax_error("put the quotes around the whole value, and write them as \" or '");
     }
     at_ += value.size();
@@ -282,14 +282,13 @@ Result<std::vector<FileSetting>> parse_settings(std::string_view text) {
 }
 
 std::string to_file_value(const std::string& value) {
-  const bool plain =
-      !value.starts_with('=') && !value.ends_with(',') &&
-      std::all_of(value.begin(), value.end(), [](unsigned char c) {
-        return std::isalnum(c) != 0 ||
-               std::string_view("/.:,=-_+@%").find(static_cast<char>(c)) != std::string_view::npos;
-      });
+  const bool plain = !value.starts_with('=') && !value.ends_with(',') &&
+                     std::all_of(value.begin(), value.end(), [](unsigned char c) {
+                       return std::isalnum(c) != 0 ||
+                              std::string_view("/.:,=-_+@%").contains(static_cast<char>(c));
+                     });
   if (plain) return value;
-  const char quote = value.find('"') == std::string::npos ? '"' : '\'';
+  const char quote = value.contains('"') ? '\'' : '"';
   return quote + value + quote;
 }
 

@@ -12,22 +12,9 @@
 namespace coord::service {
 
 namespace internal {
-inline std::uint8_t swap_bytes(std::uint8_t n) {
-  return n;
-}
-inline std::uint16_t swap_bytes(std::uint16_t n) {
-  return __builtin_bswap16(n);
-}
-inline std::uint32_t swap_bytes(std::uint32_t n) {
-  return __builtin_bswap32(n);
-}
-inline std::uint64_t swap_bytes(std::uint64_t n) {
-  return __builtin_bswap64(n);
-}
-
 template <class T>
 T to_order(T n, std::endian order) {
-  return order == std::endian::native ? n : swap_bytes(n);
+  return order == std::endian::native ? n : std::byteswap(n);
 }
 }  // namespace internal
 

@@ -24,7 +24,7 @@ Result<bool> exists(raft::FileSystem& files, const std::filesystem::path& direct
                     const char* name) {
   const auto names = raft::list_if_exists(files, directory);
   if (!names.ok()) return names.error();
-  return std::ranges::find(*names, name) != names->end();
+  return std::ranges::contains(*names, name);
 }
 
 Status remove_if_exists(raft::FileSystem& files, const std::filesystem::path& directory,

@@ -229,7 +229,7 @@ void MemberTls::refresh(ClaimedMember self) {
   if (peers_ != nullptr && peers_ != clients_) peers_->refresh();
   std::vector<std::string> due = expiry_warnings();
   for (const std::string& warning : due) {
-    if (std::ranges::count(expiry_logged_, warning) == 0) spdlog::warn("{}", warning);
+    if (!std::ranges::contains(expiry_logged_, warning)) spdlog::warn("{}", warning);
   }
   expiry_logged_ = std::move(due);
 }
@@ -282,7 +282,7 @@ bool MemberTls::is_of_a_member(const rpc::Certificate& certificate) const {
 bool MemberTls::is_listed(const rpc::Certificate& certificate) const {
   const std::string& label = certificate.common_name;
   const bool is_named = peers_ != nullptr && peers_->certificate()->common_name == config_.name &&
-                        certificate.covers(label) && label.find('.') == std::string::npos;
+                        certificate.covers(label) && !label.contains('.');
   const auto matches = [&](const auto& member) {
     const std::string host = rpc::host_of(member.second);
     const auto used = common_names_.find(member.first);

@@ -32,7 +32,7 @@ rpc::Task<bool> demands_tls(kj::NetworkAddress& plain, kj::Timer& timer) {
   } catch (const kj::Exception& exception) {
     refusal = exception.getDescription().cStr();
   }
-  co_return refusal.find(kAcceptsOnlyTls) != std::string::npos;
+  co_return refusal.contains(kAcceptsOnlyTls);
 }
 
 rpc::Task<kj::Own<kj::AsyncIoStream>> connect_on_demand(kj::Own<kj::NetworkAddress> address,

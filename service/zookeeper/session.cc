@@ -308,8 +308,7 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
   if (scheme != "digest") {
     // The ids of the other schemes follow from the connection.
     const bool has_id =
-        scheme != kUserScheme &&
-        std::ranges::find(identities_, scheme, &Identity::scheme) != identities_.end();
+        scheme != kUserScheme && std::ranges::contains(identities_, scheme, &Identity::scheme);
     co_return has_id ? Status::success() : Status(unacceptable);
   }
   const std::string_view text = credentials.view();

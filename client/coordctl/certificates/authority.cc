@@ -21,7 +21,7 @@ using SubjectKind = CertificateSubject::Kind;
 
 bool has_only(std::string_view text, std::string_view punctuation) {
   return std::all_of(text.begin(), text.end(), [&](char c) {
-    return std::isalnum(static_cast<unsigned char>(c)) != 0 || punctuation.find(c) != text.npos;
+    return std::isalnum(static_cast<unsigned char>(c)) != 0 || punctuation.contains(c);
   });
 }
 
@@ -103,7 +103,7 @@ Result<CertificateSubject> make_subject(SubjectKind kind, const std::string& nam
   for (const std::string& typed : hosts) {
     const Result<std::string> host = host_for_certificate(typed);
     if (!host) return host.error();
-    if (std::ranges::count(subject.hosts, *host) == 0) subject.hosts.push_back(*host);
+    if (!std::ranges::contains(subject.hosts, *host)) subject.hosts.push_back(*host);
   }
   return subject;
 }
@@ -122,7 +122,7 @@ Result<std::string> host_for_certificate(const std::string& typed) {
   if (host.ends_with('.')) host.pop_back();
   const std::string labels = host.substr(host.starts_with("*.") ? 2 : 0);
   if (labels.find_first_not_of("0123456789.") == labels.npos || !has_only(labels, "-_.") ||
-      ('.' + labels + '.').find("..") != labels.npos) {
+      ('.' + labels + '.').contains("..")) {
     return make_error(ErrorCode::kInvalidArgument, "{} is neither a host name nor an IP address",
                       brief(typed));
   }

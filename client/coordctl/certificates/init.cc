@@ -39,7 +39,7 @@ struct PlannedMember {
   int port = 0;      // for clients; the next one is for members
 
   std::string address(int at) const {
-    return fmt::format(fmt::runtime(host.find(':') == host.npos ? "{}:{}" : "[{}]:{}"), host, at);
+    return fmt::format(fmt::runtime(host.contains(':') ? "[{}]:{}" : "{}:{}"), host, at);
   }
   std::string client() const { return address(port); }
   std::string peer() const { return address(port + 1); }
@@ -271,7 +271,7 @@ Status write_further_members(const PlannedMembers& members, std::vector<std::str
   if (hosts.empty()) hosts = further_hosts_of(cluster->listed);
   for (const PlannedMember& member : members) {
     // The operator may have listed it already, such as among the learners.
-    if (std::ranges::count(cluster->listed, member) != 0) continue;
+    if (std::ranges::contains(cluster->listed, member)) continue;
     if (Status distinct = check_distinct(member, cluster->listed); !distinct) return distinct;
     if (Status listed = append_voter(*cluster, member); !listed) return listed;
   }

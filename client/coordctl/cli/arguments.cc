@@ -25,8 +25,8 @@ namespace {
 bool looks_like_flag(std::string_view word) {
   constexpr std::string_view kNeverFirst = "-! \n";
   if (word.size() < 2 || word[0] != '-') return false;
-  if (word[1] == '-') return word.size() > 2 && kNeverFirst.find(word[2]) == std::string_view::npos;
-  return kNeverFirst.find(word[1]) == std::string_view::npos && (word[1] < '0' || word[1] > '9');
+  if (word[1] == '-') return word.size() > 2 && !kNeverFirst.contains(word[2]);
+  return !kNeverFirst.contains(word[1]) && (word[1] < '0' || word[1] > '9');
 }
 
 bool is_executable_file(const std::string& path) {
@@ -38,7 +38,7 @@ bool is_executable_file(const std::string& path) {
 // ./job, /bin/sh, nice; not backups, /locks/a.
 bool looks_like_program(const std::string& word) {
   if (word.starts_with("./") || word.starts_with("../")) return true;
-  if (word.find('/') != std::string::npos) return is_executable_file(word);
+  if (word.contains('/')) return is_executable_file(word);
   const char* const path = std::getenv("PATH");
   std::istringstream folders(path != nullptr ? path : "/bin:/usr/bin");
   for (std::string folder; std::getline(folders, folder, ':');) {
@@ -156,7 +156,7 @@ void ArgumentSorter::take_command(const std::string& name) {
 
 void ArgumentSorter::take_dashes() {
   has_dashes_ = true;
-  if (holds() && std::ranges::count(flags_, "--list") == 0) check_words_around_dashes();
+  if (holds() && !std::ranges::contains(flags_, "--list")) check_words_around_dashes();
   if (runs_program() && !texts_.empty()) {
     program_ = rest();
   } else if (texts_only_) {
@@ -194,7 +194,7 @@ void ArgumentSorter::check_words_around_dashes() {
 std::string ArgumentSorter::mistaken_verb() const {
   const std::string& command = command_->get_name();
   if (command != "lock" && command != "elect") return {};
-  if (has_dashes_ || texts_.empty() || std::ranges::count(flags_, "--list") != 0) return {};
+  if (has_dashes_ || texts_.empty() || std::ranges::contains(flags_, "--list")) return {};
   const std::string& name = texts_.front().word;
   // With a program, these are likely names.
   const bool is_query =

@@ -122,8 +122,8 @@ std::string not_empty(const std::string& text) {
 }
 
 std::string no_password_in(const std::string& name) {
-  if (name.find(':') == std::string::npos) return "";
-  if (name.find("://") != std::string::npos) {
+  if (!name.contains(':')) return "";
+  if (name.contains("://")) {
     return "must be a name, not an identity: see coordctl user add NAME --identity IDENTITY";
   }
   return "must be a name, not NAME:PASSWORD, because other users can see command lines: type the "

@@ -27,7 +27,7 @@ struct CompletionPoint {
 std::vector<CompletionCandidate> values_of(const CLI::Option& option) {
   std::vector<CompletionCandidate> values;
   std::string type = option.get_type_name();
-  if (type.find('|') == std::string::npos) return values;
+  if (!type.contains('|')) return values;
   for (std::size_t end = 0; end != std::string::npos; type.erase(0, end + 1)) {
     end = type.find('|');
     values.push_back({type.substr(0, end), ""});

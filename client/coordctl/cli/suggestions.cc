@@ -179,7 +179,7 @@ std::string suggest_flag(const CLI::App& command, const std::string& typed) {
     add_flag_names(*each, names);
   }
   for (const Suggestion& each : kFlags) {
-    if (each.typed == typed && std::ranges::count(names, each.meant.substr(2)) != 0) {
+    if (each.typed == typed && std::ranges::contains(names, each.meant.substr(2))) {
       return std::string(each.meant);
     }
   }

@@ -222,7 +222,7 @@ void note_warnings_of_missing(Context& context, const std::vector<MemberInfo>& m
                               const FaultTolerance& tolerance) {
   for (const MemberInfo& member : members) {
     const std::string name = display_name(member);
-    if (member.client_address.empty() || std::ranges::count(tolerance.missing, name) == 0) continue;
+    if (member.client_address.empty() || !std::ranges::contains(tolerance.missing, name)) continue;
     const auto status = context.client().status(member.client_address, milliseconds(300));
     if (!status || status->info.id != member.id) continue;
     for (const std::string& warning : status->warnings)

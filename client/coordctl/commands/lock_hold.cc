@@ -177,7 +177,7 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
   if (!child->failure.empty()) {
     constexpr int kNoSuchCommand = 127;
     const char* const hint =
-        std::ranges::count(command, "--") != 0
+        std::ranges::contains(command, "--")
             ? " (the command starts there; for several locks: lock A --and B -- COMMAND)"
             : " (no shell is involved; for pipes, variables and built-ins: sh -c '...')";
     context.out().fail(ExitCode::kOther, "cannotRun",

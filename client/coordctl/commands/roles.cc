@@ -59,7 +59,7 @@ Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
                         "read,write, admin, or backup",
                         brief(name));
     }
-    if (std::count(rights.begin(), rights.end(), *found) == 0) rights.push_back(*found);
+    if (!std::ranges::contains(rights, *found)) rights.push_back(*found);
   }
   if (rights.empty()) return make_error(ErrorCode::kInvalidArgument, "RIGHTS is empty");
   return rights;
@@ -81,7 +81,7 @@ Result<KeyRange> range_of_rule(const RuleArguments& arguments) {
                       brief(key));
   }
   if (arguments.prefix || arguments.change == RuleChange::kUnset) return KeyRange::prefix(key);
-  if (key.find('*') != std::string::npos) {
+  if (key.contains('*')) {
     return make_error(ErrorCode::kInvalidArgument,
                       "* has no meaning in a key: name the prefix without it, or pass --all; "
                       "--prefix takes it literally");

@@ -130,7 +130,7 @@ Result<Words> split(std::string_view line) {
     const std::size_t begin = i;
     while (i < line.size() && !is_blank(line[i])) ++i;
     words.push_back({std::string(line.substr(begin, i - begin)), false});
-    if (words.back().text.find('"') != std::string::npos) {
+    if (words.back().text.contains('"')) {
       return syntax_error(fmt::format("'{}': a quote can only begin a word; write {}",
                                       words.back().text, as_one_word(line.substr(begin))));
     }

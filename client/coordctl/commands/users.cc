@@ -71,7 +71,7 @@ Status check_new_identities(Client& client, const AccountArguments& arguments) {
     const Status pattern = validate_sasl_pattern(identity);
     if (pattern.ok()) continue;
     const Result<UserInfo> user = fetch_user(client, arguments.name);
-    if (!user || std::ranges::count(user->identities, identity) == 0) return pattern;
+    if (!user || !std::ranges::contains(user->identities, identity)) return pattern;
   }
   return {};
 }
@@ -143,22 +143,22 @@ ExitCode update_user(Context& context, const AccountArguments& arguments,
   if (changed->password_changed)
     changes.emplace_back(user->has_password ? "changed the password" : "removed the password");
   for (const std::string& identity : identities) {
-    if (!changed || std::ranges::count(user->identities, identity) != 0) continue;
+    if (!changed || std::ranges::contains(user->identities, identity)) continue;
     changed = context.client().add_identity(name, identity);
     changes.push_back("bound " + identity);
   }
   for (const std::string& identity : user->identities) {
-    if (!changed || std::ranges::count(identities, identity) != 0) continue;
+    if (!changed || std::ranges::contains(identities, identity)) continue;
     changed = context.client().remove_identity(name, identity);
     changes.push_back("unbound " + escape(identity));
   }
   for (const std::string& role : roles) {
-    if (!changed || std::ranges::count(user->roles, role) != 0) continue;
+    if (!changed || std::ranges::contains(user->roles, role)) continue;
     changed = context.client().grant_role(name, role);
     changes.push_back("granted " + escape(role));
   }
   for (const std::string& role : user->roles) {
-    if (!changed || std::ranges::count(roles, role) != 0) continue;
+    if (!changed || std::ranges::contains(roles, role)) continue;
     const Result<RoleInfo> found = find_role(context.client(), role);
     changed = context.client().revoke_role(name, role, {}, Gain::kAllow);
     changes.push_back("revoked " + escape(role));
@@ -279,7 +279,7 @@ ExitCode user_unbind(Context& context, const AccountArguments& arguments) {
   const Result<UserInfo> user = fetch_user(context.client(), name);
   if (!user) return fail_unless_gone(out, user.error(), arguments.ensure, std::move(unchanged));
   const std::string& identity = arguments.identities.front();
-  if (std::ranges::count(user->identities, identity) == 0) {
+  if (!std::ranges::contains(user->identities, identity)) {
     // Removing a mistyped identity would otherwise look like success.
     const std::string why = fmt::format("{} does not have the identity {}", escape(name), identity);
     if (arguments.ensure) return report_unchanged(out, std::move(unchanged), why);

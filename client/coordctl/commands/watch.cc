@@ -106,7 +106,7 @@ class ChangeHandler final {
   bool run(const std::string& type, const KeyValue& record) {
     const Printer& out = context_.out();
     const std::vector<std::string>& program = context_.globals().program;
-    if (record.key.find('\0') != std::string::npos) {
+    if (record.key.contains('\0')) {
       out.note(fmt::format("skipping key {}: an environment variable cannot contain a NUL byte",
                            brief(record.key)));
       return true;

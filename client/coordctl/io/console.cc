@@ -154,7 +154,7 @@ struct NextStep {
 
   bool applies_to(const Error& error) const {
     return error.code == code && (cause == ErrorCause::kUnstated || cause == error.cause) &&
-           error.message.find(wording) != std::string::npos;
+           error.message.contains(wording);
   }
 };
 constexpr auto kNextSteps = std::to_array<NextStep>({
@@ -205,9 +205,7 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
 ExitCode Printer::fail(const Error& error) const {
   const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(),
                                  [&](const NextStep& each) { return each.applies_to(error); });
-  const auto mentions = [&](const char* words) {
-    return error.message.find(words) != std::string::npos;
-  };
+  const auto mentions = [&](const char* words) { return error.message.contains(words); };
   const bool has_hint = (error.code == ErrorCode::kTls && mentions("--tls")) ||
                         (error.code == ErrorCode::kUnauthenticated &&
                          (mentions("signed token") || mentions("URI name")));

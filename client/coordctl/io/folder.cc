@@ -135,7 +135,7 @@ class FolderWalk final {
     const fs::path target = fs::canonical(real_ / link, failure).lexically_relative(real_);
     if (failure) return skip(fmt::format("that cannot be followed ({})", failure.message()));
     if (target.empty() || *target.begin() == "..") return skip("that leads outside the directory");
-    if (target == "." || std::ranges::find(walking_, target) != walking_.end()) {
+    if (target == "." || std::ranges::contains(walking_, target)) {
       return skip("to a directory that contains it");
     }
     FileDescriptor parent;
@@ -162,7 +162,7 @@ Result<std::vector<std::string>> split_path(std::string_view path) {
   };
   if (path.empty() || path.back() == '/') return invalid("it ends with a slash");
   if (path.front() == '/') return invalid("its path would begin with a slash");
-  if (path.find('\0') != path.npos) return invalid("it contains a NUL byte");
+  if (path.contains('\0')) return invalid("it contains a NUL byte");
   std::vector<std::string> names;
   for (std::size_t begin = 0; begin < path.size(); begin += names.back().size() + 1) {
     const std::string& name = names.emplace_back(path.substr(begin, path.find('/', begin) - begin));

@@ -50,7 +50,7 @@ constexpr auto kSignatures = std::to_array<Signature>({
 bool starts_like_export(std::string_view bytes) {
   constexpr std::string_view kMarkAndSpaces = "\xef\xbb\xbf \t\r\n";
   std::string text(bytes);
-  std::erase_if(text, [&](char c) { return kMarkAndSpaces.find(c) != std::string_view::npos; });
+  std::erase_if(text, [&](char c) { return kMarkAndSpaces.contains(c); });
   return text.starts_with(R"({"key":)") || text.starts_with(R"([{"key":)") ||
          text.starts_with(R"({"header":)");
 }

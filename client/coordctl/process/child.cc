@@ -269,7 +269,7 @@ class RunningChild {
     result.exit_code = shell_exit_code(*report_.wait_status);
     result.signal = termination_signal_;
     result.interrupted = interrupted_;
-    if (result.signal == 0 && std::ranges::count(early, SIGHUP) != 0) result.signal = SIGHUP;
+    if (result.signal == 0 && std::ranges::contains(early, SIGHUP)) result.signal = SIGHUP;
     result.lost = result.lost || is_lost();
     if (deadlines_.only_timed_out()) result.timed_out = std::exchange(result.lost, false);
     return result;
@@ -363,7 +363,7 @@ class RunningChild {
     const auto scan = [&] {
       std::vector<pid_t> found = tree.descendants();
       std::erase_if(found, [&](pid_t pid) {
-        return std::ranges::count(terminated, pid) == 0 && tree.is_daemon(pid, marks);
+        return !std::ranges::contains(terminated, pid) && tree.is_daemon(pid, marks);
       });
       return found;
     };

@@ -188,7 +188,7 @@ void note_likely_mistakes(const Printer& out, const Rights& rights) {
   for (const auto& [name, user] : rights.users) {
     for (const std::string& identity : user.identities) {
       const Status pattern = validate_sasl_pattern(identity);
-      if (identity.find('*') == identity.npos) {
+      if (!identity.contains('*')) {
         if (!pattern.ok()) out.note(pattern.error().message);
       } else if (!pattern.ok() || !identity.starts_with(kSaslIdentityPrefix)) {
         out.note(

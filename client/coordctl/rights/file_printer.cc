@@ -125,7 +125,7 @@ class RightsPrinter final {
     return is_binary && !is_ascii ? encoded(bytes) : quoted;
   }
   std::string key_text(std::string_view bytes) const {
-    return bytes.find('*') == bytes.npos ? text(bytes) : encoded(bytes);
+    return bytes.contains('*') ? encoded(bytes) : text(bytes);
   }
   std::string encoded(std::string_view bytes) const {
     return '{' + field("base64", quote(to_base64(bytes))) + '}';

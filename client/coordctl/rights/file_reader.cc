@@ -68,7 +68,7 @@ class RightsReader final {
     const YamlNode& named = entry_of(given, subject);
     const std::string name = subject == "user" ? text(named) : bytes(named);
     if (subject == "user") check(named, service::validate_user_name(name));
-    if (name.find(',') != name.npos || trim(name) != name || name.find_first_of("\r\n") == 0) {
+    if (name.contains(',') || trim(name) != name || name.find_first_of("\r\n") == 0) {
       fail(named, "the prefix of a quota cannot have a comma, or white space at its ends");
     }
     if (const auto [first, added] = quota_lines_.emplace(subject + name, node.line); !added) {

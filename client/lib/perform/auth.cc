@@ -170,7 +170,7 @@ rpc::Task<bool> is_unlisted(Core& core, Instant deadline, std::string name) {
   if (name.empty()) co_return false;
   std::vector<typename Listing::Info> all;
   const Status listed = co_await list_by_name<Listing>(core, deadline, all, name);
-  co_return listed.ok() && std::ranges::count(all, name, &Listing::Info::name) == 0;
+  co_return listed.ok() && !std::ranges::contains(all, name, &Listing::Info::name);
 }
 
 // Returns the error with which a retry fails if an earlier attempt has made the change. For an

@@ -419,7 +419,7 @@ bool Directory::has_connection() const {
 std::vector<std::string> Directory::addresses() const {
   std::vector<std::string> result;
   for (const auto& endpoint : endpoints_) {
-    if (std::ranges::count(result, endpoint->address) == 0) result.push_back(endpoint->address);
+    if (!std::ranges::contains(result, endpoint->address)) result.push_back(endpoint->address);
   }
   return result;
 }

@@ -130,13 +130,13 @@ Status check_address(std::string_view address) {
   if (const auto scheme = address.find("://"); scheme != std::string_view::npos) {
     return wrong("leave out " + printable(address.substr(0, scheme + 3)));
   }
-  if (address.find(',') != std::string_view::npos) {
+  if (address.contains(',')) {
     return wrong("give one address (use 0.0.0.0 to listen on all interfaces)");
   }
   if (address.starts_with(':')) {
     return wrong("the host is missing (use 0.0.0.0 to listen on all interfaces)");
   }
-  if (address.find(':') == std::string_view::npos) {
+  if (!address.contains(':')) {
     return wrong("it needs a host and a port, as in 10.0.0.1:4701");
   }
   if (!is_storable(address)) return wrong("10.0.0.1:4701 is an example");

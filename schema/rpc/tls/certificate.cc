@@ -148,9 +148,7 @@ std::optional<std::string> canonical_ip(std::string_view host) {
 }
 
 bool Certificate::covers(std::string_view host) const {
-  const auto has = [this](const std::string& name) {
-    return std::ranges::find(hosts, name) != hosts.end();
-  };
+  const auto has = [this](const std::string& name) { return std::ranges::contains(hosts, name); };
   if (const auto address = canonical_ip(host)) return has(*address);
   if (host.ends_with('.')) host.remove_suffix(1);
   const std::string name = lower_case(host);

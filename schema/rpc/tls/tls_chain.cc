@@ -92,7 +92,7 @@ bool vouches_for_peer(const TlsMaterial& material, const SSL& ssl) {
   add(SSL_get0_verified_chain(&ssl));
   if (chain.empty()) return true;
   const std::string anchor = read_certificate(*chain.back()).fingerprint;
-  if (std::ranges::count(material.contents.authorities, anchor, &Certificate::fingerprint) > 0)
+  if (std::ranges::contains(material.contents.authorities, anchor, &Certificate::fingerprint))
     return true;
   // The authority may have been renewed, cross-signed, or replaced by another of the same chain.
   chain.resize(1);

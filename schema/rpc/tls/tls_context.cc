@@ -93,9 +93,8 @@ class PemFile {
   // For a file without the wanted block: what it seems to be, as the end of a message.
   const char* hint() const {
     const std::string_view text(bytes_.get(), used_);
-    const auto has = [text](const char* part) { return text.find(part) != text.npos; };
-    if (text.starts_with("\x30\x81") || text.starts_with("\x30\x82") ||
-        text.find('\0') != text.npos) {
+    const auto has = [text](const char* part) { return text.contains(part); };
+    if (text.starts_with("\x30\x81") || text.starts_with("\x30\x82") || text.contains('\0')) {
       return ": it is not UTF-8, so save it as that, or convert DER or PKCS #12 with openssl";
     }
     if (text.starts_with("LS0tLS1")) return ": it is PEM in base64, so decode it with base64 -d";
@@ -224,7 +223,7 @@ std::string cipher_list(std::span<const std::string_view> offered,
                         const std::vector<std::string>& selected) {
   std::string list;
   for (const std::string_view suite : offered) {
-    if (!selected.empty() && std::ranges::count(selected, suite) == 0) continue;
+    if (!selected.empty() && !std::ranges::contains(selected, suite)) continue;
     list.append(list.empty() ? "" : ":").append(OPENSSL_cipher_name(std::string(suite).c_str()));
   }
   return list;

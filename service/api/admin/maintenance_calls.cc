@@ -70,7 +70,7 @@ const char* alarm_name(const Alarm& alarm) {
 void announce_alarms(Context& api, const std::vector<Alarm>& alarms,
                      const std::vector<Alarm>& others, std::string_view change) {
   for (const Alarm& alarm : alarms) {
-    if (std::ranges::count(others, alarm) > 0) continue;
+    if (std::ranges::contains(others, alarm)) continue;
     const std::string name = api.name_of(alarm.member);
     api.events.announce(
         {.kind = event_kind::kAlarm,

@@ -114,7 +114,7 @@ kj::Promise<Status> TreeConnection::catch_up() {
 
 bool TreeConnection::add_id(std::string_view scheme, std::string_view id) {
   std::pair<std::string, std::string> added(scheme, id);
-  if (std::ranges::find(ids_, added) != ids_.end()) return true;
+  if (std::ranges::contains(ids_, added)) return true;
   if (ids_.size() >= limits::kAclIdsMax || id.size() > limits::kAclIdBytesMax) return false;
   ids_.push_back(std::move(added));
   if (scheme == "digest") note_name(id.substr(0, id.find(':')));

@@ -64,7 +64,7 @@ bool is_keeper_probe(NodeRead read) {
   constexpr std::array<std::string_view, 4> kProbes = {
       "/keeper/api_version", "/keeper/availability_zone", "/keeper/feature_flags",
       "/keeper/max_request_size"};
-  return read.isData() && std::ranges::count(kProbes, view(read.getPath())) != 0;
+  return read.isData() && std::ranges::contains(kProbes, view(read.getPath()));
 }
 
 bool may_lack_rights(const Gate& gate, const Caller& caller,
@@ -182,7 +182,7 @@ class NodeReads {
   Step read_node(NodeRead read, std::string_view path, NodeReadResult out) {
     const std::optional<NodeRecord> node = nodes().find(path);
     if (!node) {
-      if (read.isExists() && path.find('\0') != path.npos) return NodeError::BAD_ARGUMENTS;
+      if (read.isExists() && path.contains('\0')) return NodeError::BAD_ARGUMENTS;
       const bool is_watched = read.isExists() && read.getWatch();
       const NodeError error = is_watched ? watch(WatchTable::kData, path) : NodeError::NONE;
       return error == NodeError::NONE ? NodeError::NO_NODE : error;

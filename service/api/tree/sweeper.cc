@@ -25,7 +25,7 @@ constexpr std::size_t kSweepSliceBytes = 128 * limits::kKiB;
 // An entry of the parent's ACL that allows a delete. An imported IPv6 address matches nobody.
 std::optional<AclEntry> find_deleter(const NodeRecord& parent) {
   for (const AclEntry& entry : decode_acl(parent.acl)) {
-    const bool is_ipv6 = entry.scheme == "ip" && entry.id.find(':') != std::string_view::npos;
+    const bool is_ipv6 = entry.scheme == "ip" && entry.id.contains(':');
     if ((entry.permissions & NodePermission::kDelete) != 0 && !is_ipv6) return entry;
   }
   return std::nullopt;

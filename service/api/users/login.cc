@@ -79,7 +79,7 @@ bool has_certificate_names(const ClientPeer& peer) {
 // may one pose as a principal.
 const UserRecord* user_of_uri(const State& state, const ClientPeer& peer) {
   const std::vector<std::string>& uris = peer.certificate_uris;
-  if (uris.size() != 1 || uris[0].find('#') != std::string::npos) return nullptr;
+  if (uris.size() != 1 || uris[0].contains('#')) return nullptr;
   if (uris[0].starts_with(kSaslIdentityPrefix)) return nullptr;
   return state.access().user_with(uris[0]);
 }
@@ -200,7 +200,7 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
 std::optional<Error> key_is_elsewhere(const Context& api, std::uint64_t key) {
   if (api.issuers->has_trusted(key)) return std::nullopt;  // it was removed on purpose
   for (const auto& [member, report] : api.peer_table.members()) {
-    if (std::ranges::count(report.signing_keys, key) == 0) continue;
+    if (!std::ranges::contains(report.signing_keys, key)) continue;
     return make_error(ErrorCode::kNoQuorum,
                       "this member's jwt-issuers lack the key of the signed token, but {} has it",
                       api.name_of(member));

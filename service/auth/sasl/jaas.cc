@@ -65,13 +65,13 @@ class JaasParser final {
     if (accept("\"")) return quoted();
     const auto is_letter = [](char c) {
       return (lower_letter(c) >= 'a' && lower_letter(c) <= 'z') || (c >= '0' && c <= '9') ||
-             (c & 0x80) != 0 || std::string_view("._-$*").find(c) != std::string_view::npos;
+             (c & 0x80) != 0 || std::string_view("._-$*").contains(c);
     };
     std::string found(rest_.begin(), std::ranges::find_if_not(rest_, is_letter));
     rest_.remove_prefix(found.size());
     if (found.empty()) fail(fmt::format("expected {}", expected));
     // Text from a web page would silently yield another user or password.
-    if (found.find("\xc2\xa0") != found.npos || found.find("\xe2\x80") != found.npos) {
+    if (found.contains("\xc2\xa0") || found.contains("\xe2\x80")) {
       fail("there is a typographic space, dash or quote: use a plain one");
     }
     return found;

@@ -132,7 +132,7 @@ class Gssapi final : public SaslMechanism {
     gss_display_status(&ignored, has_detail ? minor_ : major,
                        has_detail ? GSS_C_MECH_CODE : GSS_C_GSS_CODE, GSS_C_NO_OID, &position,
                        &text);
-    const bool is_own = std::ranges::count(kFileErrors, minor_) != 0;
+    const bool is_own = std::ranges::contains(kFileErrors, minor_);
     return {.status = make_error(is_own ? ErrorCode::kIo : code, "Kerberos reports {:?}",
                                  take(text).substr(0, kShownBytesMax))};
   }

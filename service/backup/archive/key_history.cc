@@ -18,7 +18,7 @@ class VersionCollector final : public NoObserver {
   VersionCollector(std::string_view key, Revision below) : key_(key), below_(below) {}
 
   void on_changes(Revision, std::span<const Change> changes) override {
-    if (std::ranges::count(changes, key_, &Change::key) != 0) has_changed_ = true;
+    if (std::ranges::contains(changes, key_, &Change::key)) has_changed_ = true;
   }
 
   void collect(const State& state, std::uint64_t time_ms) {

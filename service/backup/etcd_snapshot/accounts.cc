@@ -80,13 +80,13 @@ bool needs_combined_role(const Accounts::User& user) {
     return !role->denied(Right::kRead).empty() || !role->denied(Right::kWrite).empty();
   };
   return !has_admin(user.roles) &&
-         (std::ranges::count(user.record.roles, kRoot) != 0 ||
+         (std::ranges::contains(user.record.roles, kRoot) ||
           (user.roles.size() > 1 && std::ranges::any_of(user.roles, denies)));
 }
 
 Result<std::string> bcrypt(std::string_view password) {
   constexpr unsigned kCost = 10;  // etcd's default
-  if (password.size() > 72 || password.find('\0') != std::string_view::npos) {
+  if (password.size() > 72 || password.contains('\0')) {
     return make_error(ErrorCode::kInvalidArgument,
                       "a password for etcd has at most 72 bytes, and no zero byte");
   }

@@ -92,11 +92,11 @@ class TreeExporter final {
     }
     if (node.data_bytes >= limits::kMiB) remarks_.add("that need a higher jute.maxbuffer", path);
     const std::vector<AclEntry> acl = decode_acl(node.acl);
-    if (std::ranges::count(acl, "sasl", &AclEntry::scheme) != 0) {
+    if (std::ranges::contains(acl, "sasl", &AclEntry::scheme)) {
       remarks_.add("whose ACL has sasl, which in ZooKeeper matches only a login by SASL", path);
     }
     if (state_.access().enabled() && !is_built_in(path) &&
-        std::ranges::count(acl, "world", &AclEntry::scheme) != 0) {
+        std::ranges::contains(acl, "world", &AclEntry::scheme)) {
       risks_.add("whose ACL admits anyone, and which lose the protection of Coord's users", path);
     }
   }

@@ -121,8 +121,8 @@ class Replayer final {
     };
     std::vector<Part> parts(in.count(8));
     for (Part& part : parts) part = {LoggedType{in.int32()}, in.string()};
-    if (std::ranges::count(parts, LoggedType::kMulti, &Part::type) != 0) return in.fail();
-    if (std::ranges::count(parts, LoggedType::kError, &Part::type) != 0) return;
+    if (std::ranges::contains(parts, LoggedType::kMulti, &Part::type)) return in.fail();
+    if (std::ranges::contains(parts, LoggedType::kError, &Part::type)) return;
     for (const Part& part : parts) {
       JuteReader body(part.body);
       apply(part.type, body);

@@ -48,7 +48,7 @@ class Principals final {
     for (char& c : name) {
       const bool is_word =
           (lower_letter(c) >= 'a' && lower_letter(c) <= 'z') || (c >= '0' && c <= '9');
-      if (!is_word && (&c == name.data() || kSigns.find(c) == std::string_view::npos)) c = '_';
+      if (!is_word && (&c == name.data() || !kSigns.contains(c))) c = '_';
     }
     if (name == service) return name;
     while (by_service_.contains(name) || !made_up.insert(name).second) name += '_';

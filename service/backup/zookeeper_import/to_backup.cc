@@ -286,10 +286,10 @@ class TreeConverter final {
         return entry.id.substr(entry.id.find(':') + 1).size() <= kSha1Base64Bytes;
       }
       return entry.scheme == "world" || entry.scheme == "x509" || entry.scheme == kUserScheme ||
-             (entry.scheme == "ip" && entry.id.find(':') == std::string_view::npos);
+             (entry.scheme == "ip" && !entry.id.contains(':'));
     };
     const std::vector<AclEntry> acl = decode_acl(record.acl);
-    if (std::ranges::count(acl, kUserScheme, &AclEntry::scheme) != 0) {
+    if (std::ranges::contains(acl, kUserScheme, &AclEntry::scheme)) {
       remark("whose ACL has sasl, which needs zookeeper-keytab or zookeeper-jaas-file", path);
     }
     for (const AclEntry& entry : acl) {

@@ -81,7 +81,7 @@ class Translator {
     std::vector<std::string> plain;
     for (const Url& url : listened) {
       auto& list = url.https ? secure : plain;
-      if (std::ranges::count(list, url.to_listen_on()) == 0) list.push_back(url.to_listen_on());
+      if (!std::ranges::contains(list, url.to_listen_on())) list.push_back(url.to_listen_on());
     }
     const bool serves_tls = !secure.empty();
     tls("", serves_tls);
@@ -132,7 +132,7 @@ class Translator {
 
   void http() {
     const std::vector<std::string> hosts = split(text("host-whitelist"), ',');
-    if (std::ranges::count(hosts, "*") == 0) set_list("plain-http-hosts", hosts);
+    if (!std::ranges::contains(hosts, "*")) set_list("plain-http-hosts", hosts);
     if (text("enable-grpc-gateway") != "false") return;
     // Coord's own routes would lead to the same data.
     set("http-api", "false");
@@ -157,7 +157,7 @@ class Translator {
     std::vector<std::string> suites;
     if (text("tls-min-version") != "TLS1.3") {
       for (const std::string_view suite : rpc::kTls12Suites) {
-        if (wanted.empty() || std::ranges::count(wanted, suite) > 0) suites.emplace_back(suite);
+        if (wanted.empty() || std::ranges::contains(wanted, suite)) suites.emplace_back(suite);
       }
       if (suites.empty())
         note("cipher-suites", "turns TLS 1.2 off: Coord has only ECDHE with AES-GCM or ChaCha20");

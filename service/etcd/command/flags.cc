@@ -135,8 +135,8 @@ Error bad_flag(fmt::format_string<Arguments...> format, Arguments&&... arguments
 // Go's spellings, and YAML's.
 std::optional<bool> parse_switch(std::string_view text) {
   const std::string word = lower_case(text);
-  if (std::ranges::count(split("1 t true y yes on", ' '), word) > 0) return true;
-  if (std::ranges::count(split("0 f false n no off", ' '), word) > 0) return false;
+  if (std::ranges::contains(split("1 t true y yes on", ' '), word)) return true;
+  if (std::ranges::contains(split("0 f false n no off", ' '), word)) return false;
   return std::nullopt;
 }
 
@@ -211,7 +211,7 @@ void read_variables(const Variables& variables, FlagValues& values, GivenFlags& 
     if (const auto flag = flag_of_variable(name)) {
       const auto [earlier, added] = values.try_emplace(flag->name, GivenFlag{value, name});
       if (!added) given.notes.push_back(earlier->second.source + " overrides " + name);
-    } else if (name.find("_PORT") == std::string::npos && !name.starts_with("ETCD_SERVICE_")) {
+    } else if (!name.contains("_PORT") && !name.starts_with("ETCD_SERVICE_")) {
       // Those others come from a Kubernetes service named etcd.
       given.notes.push_back(printable(name) + " has no effect: it is not a setting of etcd");
     }

@@ -130,7 +130,7 @@ class Gateway final : public http::Extension {
   // Empty if the check passes. A member that answers can serve a serializable read.
   rpc::Task<std::string> problem_of(std::string_view name, http::Exchange& exchange) {
     if (name == "data_corruption" &&
-        std::ranges::count(alarms_(), schema::Alarm::Kind::CORRUPT) > 0) {
+        std::ranges::contains(alarms_(), schema::Alarm::Kind::CORRUPT)) {
       co_return "alarm activated: CORRUPT";
     }
     if (name == "non_learner" && shared_.options.is_learner()) co_return "this member is a learner";

@@ -52,7 +52,7 @@ std::string_view take_while(std::string_view& text, Predicate wanted) {
 
 bool is_json_number(std::string_view word) {
   const auto skip = [&word](std::string_view one_of) {
-    const bool found = !word.empty() && one_of.find(word.front()) != std::string_view::npos;
+    const bool found = !word.empty() && one_of.contains(word.front());
     if (found) word.remove_prefix(1);
     return found;
   };

@@ -96,7 +96,7 @@ std::vector<ClusterEvent> merge_events(std::vector<ClusterEvent> records) {
         {record.kind, record.id.empty() ? record.member : "", record.id}, events.size());
     if (!is_first) {
       ClusterEvent& event = events[entry->second];
-      const bool repeats = std::ranges::count(event.seen_by, record.seen_by.front()) > 0;
+      const bool repeats = std::ranges::contains(event.seen_by, record.seen_by.front());
       if (!record.id.empty() || (!repeats && record.time_ms - event.time_ms <= kSameEventMs)) {
         if (!repeats) event.seen_by.push_back(record.seen_by.front());
         if (authority_of(record) > authority_of(event)) {

@@ -115,7 +115,7 @@ bool Request::wants_keep_alive() const {
 }
 
 std::optional<Response> Request::check_request_line(std::string_view line) {
-  const bool clean = !has_control_character(line) && line.find('\t') == std::string_view::npos;
+  const bool clean = !has_control_character(line) && !line.contains('\t');
   const std::string_view method = take_until(line, ' ');
   const std::string_view target = take_until(line, ' ');
   if (!clean || method.empty() || target.empty() || !line.starts_with("HTTP/")) {

@@ -77,7 +77,7 @@ bool is_compression(std::string_view coding) {
 }
 
 bool EntityTags::matches(std::uint64_t mod_revision) const {
-  return mod_revision != 0 && (any || std::ranges::count(revisions, mod_revision) != 0);
+  return mod_revision != 0 && (any || std::ranges::contains(revisions, mod_revision));
 }
 
 std::optional<EntityTags> parse_entity_tags(std::string_view header) {

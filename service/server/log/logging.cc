@@ -123,7 +123,7 @@ Result<std::string> change_log_level(std::string_view level) {
 }
 
 std::string explain(const Error& error) {
-  const bool has_advice = error.message.find("--rebuild") != std::string::npos;
+  const bool has_advice = error.message.contains("--rebuild");
   if (error.code != ErrorCode::kCorrupt || has_advice) return error.message;
   return fmt::format("{}. {}", error.message, kRebuildAdvice);
 }

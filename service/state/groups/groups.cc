@@ -81,7 +81,7 @@ Status validate_group_write(schema::GroupWrite::Reader write) {
   const std::string_view name = to_view(write.getName());
   if (name.empty())
     return make_error(ErrorCode::kEmptyKey, "the name of a group must not be empty");
-  if (name.find(kGroupNameEnd) != std::string_view::npos) {
+  if (name.contains(kGroupNameEnd)) {
     return make_error(ErrorCode::kInvalidArgument, "the name of a group must not contain {}",
                       kGroupNameEnd);
   }

@@ -341,7 +341,7 @@ void Locks::advance(std::uint64_t now_ms) {
 
 Status Locks::check_guard(const LockName& name, LockToken token) const {
   const auto lock = find(name);
-  const bool held = lock && std::ranges::count(lock->holders, token, &LockHolder::token) != 0;
+  const bool held = lock && std::ranges::contains(lock->holders, token, &LockHolder::token);
   return held ? Status::success() : Status(stale_token(name, token));
 }
 

@@ -66,7 +66,7 @@ bool is_valid_acl_id(const AclEntry& entry, const AclCaller& caller) {
     return std::ranges::count(id, ':') == 1;
   }
   if (entry.scheme == "ip") return parse_ipv4_network(entry.id).has_value();
-  if (entry.scheme == "x509") return entry.id.find('=') != std::string_view::npos;
+  if (entry.scheme == "x509") return entry.id.contains('=');
   return is_anyone(entry);
 }
 

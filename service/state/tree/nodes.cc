@@ -30,7 +30,7 @@ NodeRecord initial_node(std::string_view path) {
 // Any other invalid path has a key that no node has.
 bool may_name_node(std::string_view path) {
   return path.starts_with('/') && !path.starts_with("//") &&
-         path.size() <= limits::kNodePathBytesMax && path.find('\0') == std::string_view::npos;
+         path.size() <= limits::kNodePathBytesMax && !path.contains('\0');
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ std::optional<NodeKind> node_kind(std::int32_t flags, std::int64_t ttl_ms) {
 }
 
 bool names_a_parent(std::string_view path) {
-  return path.find('/') != std::string_view::npos && path.find('\0') == std::string_view::npos;
+  return path.contains('/') && !path.contains('\0');
 }
 
 constexpr std::int32_t kAnyNodeVersion = -1;

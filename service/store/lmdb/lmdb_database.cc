@@ -357,7 +357,7 @@ std::unique_ptr<Database> empty_database() {
 }
 
 Error name_state_file(const std::filesystem::path& directory, Error error) {
-  if (error.message.find((directory / "").string()) != std::string::npos) return error;
+  if (error.message.contains((directory / "").string())) return error;
   error.message = fmt::format("{}: {}", (directory / kDataFile).string(), error.message);
   return error;
 }

@@ -24,7 +24,7 @@ set_target_properties(coord PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12)
 target_compile_features(coord PUBLIC cxx_std_23)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto
-                                   Threads::Threads)
+                                   Threads::Threads stdc++exp)
 # The parent project's warning flags do not apply to our sources.
 target_compile_options(coord PRIVATE -w)
 # The public headers use two headers of schema and some of raft/base, and nothing else of this tree.

@@ -58,7 +58,7 @@ set_target_properties(coord_installed PROPERTIES
   OUTPUT_NAME coord EXPORT_NAME coord LINKER_LANGUAGE CXX
   ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/installed)
 target_link_libraries(coord_installed INTERFACE
-  CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
+  CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto Threads::Threads stdc++exp)
 target_compile_definitions(coord_installed INTERFACE ${COORD_ASIO_DEFINITIONS})
 target_compile_features(coord_installed INTERFACE cxx_std_23)
 # Types that the public headers share with the server are installed under coord/base.

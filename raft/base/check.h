@@ -10,7 +10,9 @@
 
 namespace coord {
 
-// Prints `file:line: CHECK failed: what (details)` to standard error and aborts. Any thread.
+// Prints `file:line: CHECK failed: what (details)` and the callers to standard error, and aborts.
+// For a stripped program, subtract the printed load address, and use addr2line on an unstripped
+// build of the same version. Any thread.
 [[noreturn]] void check_failed(const char* file, int line, std::string_view what,
                                std::string_view details);
 

@@ -1,9 +1,12 @@
 // Failure reporting: the names of error codes, and the abort behind a failed CHECK.
 #include "raft/base/error.h"
 
+#include <sys/auxv.h>
+
 #include <array>
 #include <cstdio>
 #include <cstdlib>
+#include <stacktrace>
 
 #include "raft/base/check.h"
 
@@ -163,9 +166,14 @@ std::string_view overload_name(ErrorCause cause) {
 }
 
 void check_failed(const char* file, int line, std::string_view what, std::string_view details) {
+  constexpr std::size_t kCallersMax = 16;
   std::fprintf(stderr, "%s:%d: CHECK failed: %.*s%s%.*s%s\n", file, line,
                static_cast<int>(what.size()), what.data(), details.empty() ? "" : " (",
                static_cast<int>(details.size()), details.data(), details.empty() ? "" : ")");
+  std::fflush(stderr);  // first, because the trace allocates, and the heap may be damaged
+  std::fputs(std::to_string(std::stacktrace::current(1, kCallersMax)).c_str(), stderr);
+  // A stripped program has only addresses, which are random. Its headers are in its first page.
+  std::fprintf(stderr, "the program is loaded at %#lx\n", ::getauxval(AT_PHDR) & ~0xfffUL);
   std::fflush(stderr);
   std::abort();
 }

@@ -25,8 +25,9 @@ struct Row {
 
 const std::vector<Row>& table() {
   static const std::vector<Row> rows = {
-      // fmt for CHECK and errors; only hash.cc uses xxHash, and only base64 OpenSSL.
-      {"raft/base", {}, {"fmt", "xxhash", "openssl"}},
+      // fmt for CHECK and errors; only hash.cc uses xxHash, only base64 OpenSSL, and only CHECK
+      // POSIX.
+      {"raft/base", {}, {"fmt", "xxhash", "openssl", "posix"}},
       {"raft/core", {"raft/base"}, {"fmt"}, true},
       {"raft/storage", {"raft/base", "raft/core"}, {"posix", "aio", "fmt"}},
       {"raft/node", {"raft/base", "raft/core", "raft/storage"}, {"spdlog", "fmt"}},

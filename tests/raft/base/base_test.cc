@@ -102,6 +102,14 @@ TEST(ResultDeathTest, WrongAccessor_AbortsWithTheError) {
   EXPECT_DEATH(static_cast<void>(Status().error()), "CHECK failed");
 }
 
+[[gnu::noinline]] std::size_t careless_caller() {
+  return numbers(false).value().size() + 1;
+}
+
+TEST(ResultDeathTest, WrongAccessor_NamesItsCaller) {
+  EXPECT_DEATH(careless_caller(), "CHECK failed.*careless_caller");
+}
+
 TEST(Status, IsSuccessUnlessItHoldsAnError) {
   EXPECT_TRUE(Status().ok());
   EXPECT_FALSE(Status(make_error(ErrorCode::kIo, "gone")).ok());

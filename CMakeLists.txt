@@ -43,8 +43,8 @@ if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
 endif()
 
 add_compile_options(-Wall -Wextra -Wpedantic)
-# When optimizing, g++ 12 gives false warnings for the empty alternative of kj::Maybe and std::variant
-# and for temporaries in coroutines. The clang build keeps its own form of this warning.
+# When optimizing, GCC 16 gives false warnings for the empty alternative of kj::Maybe and std::variant.
+# The clang build keeps its own form of this warning.
 add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 if(COORD_UNITY)
   set(CMAKE_UNITY_BUILD ON)

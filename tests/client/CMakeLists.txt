@@ -29,8 +29,6 @@ go_test(CompilesForMacOsAndWindows "lint;slow"
         "GOOS=darwin GOARCH=arm64 go build . ./coordtest && GOOS=windows go build . ./coordtest")
 
 add_subdirectory(coordctl)
-# g++ 12 wrongly reports a mismatched operator new for Asio's coroutine frames.
-target_compile_options(client_threads_test PRIVATE -Wno-mismatched-new-delete)
 # Asio 1.22 does not detect that clang has coroutines.
 target_compile_definitions(client_threads_test PRIVATE ASIO_HAS_CO_AWAIT)
 

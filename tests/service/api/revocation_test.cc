@@ -141,6 +141,29 @@ TEST_F(Revocation, LaggingMember_WaitsForANewTokenOrRight_RatherThanRefusing) {
   EXPECT_TRUE(cluster_.wait(kj::mv(reading)).getResults()[0].isRange());
 }
 
+TEST_F(Revocation, WriteThatWaitsAtTheGate_IsNotOvertaken) {
+  const auto file = std::make_shared<LoginCertificate>(std::string(32, 'a'));
+  TestClient client(cluster_, follower_,
+                    {.address = "client:1", .certificate_name = "worker", .certificate = file});
+  ASSERT_EQ(client.log_in(), "ok");
+  ASSERT_EQ(root_.change([](auto out) { out.initRevokeLogins().setUser("worker"); }), "ok");
+  follower_.api().fitness.shut_down();
+  follower_.lags = true;
+  ASSERT_EQ(root_.change([](auto out) { out.setRestoreLogins("worker"); }), "ok");
+  cluster_.drops = [](const raft::Message& message) {
+    return std::holds_alternative<raft::ReadIndexReply>(message.body);
+  };
+  auto waiting = send_writes(client.services().getKv(), {commands::put("app/a", "1")});
+  cluster_.run(milliseconds(20));
+  follower_.lags = false;
+  cluster_.run(milliseconds(20));
+  auto admitted = send_writes(client.services().getKv(), {commands::put("app/a", "2")});
+  cluster_.run(milliseconds(20));
+  cluster_.drops = {};
+  const std::uint64_t first = cluster_.wait(kj::mv(waiting)).getResults()[0].getRevision();
+  EXPECT_EQ(cluster_.wait(kj::mv(admitted)).getResults()[0].getRevision(), first + 1);
+}
+
 TEST_F(Revocation, IsolatedMember_SendsTheClientElsewhere_WhenItMayHaveMissedARight) {
   TestClient guest = secured_.connect(follower_, "guest");
   cluster_.isolate(follower_.id());

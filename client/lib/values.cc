@@ -152,50 +152,6 @@ Secret::~Secret() {
   if (!bytes_.empty()) explicit_bzero(bytes_.data(), bytes_.size());
 }
 
-std::string_view to_string(AccessRight right) {
-  switch (right) {
-    case AccessRight::kRead:
-      return "read";
-    case AccessRight::kWrite:
-      return "write";
-    case AccessRight::kLock:
-      return "lock";
-    case AccessRight::kAdmin:
-      return "admin";
-    case AccessRight::kBackup:
-      return "backup";
-  }
-  return "read";
-}
-
-std::string_view to_string(Replication replication) {
-  switch (replication) {
-    case Replication::kProbe:
-      return "probe";
-    case Replication::kReplicate:
-      return "replicate";
-    case Replication::kSnapshot:
-      return "snapshot";
-  }
-  return "probe";
-}
-
-std::string_view to_string(MemberRole role) {
-  switch (role) {
-    case MemberRole::kFollower:
-      return "follower";
-    case MemberRole::kPreCandidate:
-      return "precandidate";
-    case MemberRole::kCandidate:
-      return "candidate";
-    case MemberRole::kLeader:
-      return "leader";
-    case MemberRole::kLearner:
-      return "learner";
-  }
-  return "follower";
-}
-
 std::string GetResult::value() const {
   CHECK(found(), "value() of a key that does not exist; check found() first, or use value_or()");
   return record->value;

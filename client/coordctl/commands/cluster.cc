@@ -12,38 +12,11 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
-void write_quota(JsonWriter& json, const QuotaStatus& quota) {
-  // Not "name": scripts that match text would take it for the member's.
-  json.bytes("setting", quota.name).bytes("prefix", quota.prefix).number("limit", quota.limit);
-  json.number("used", quota.used).number("refused", quota.refused);
-}
-
 namespace {
-
-JsonWriter json_of_member(const MemberStatus& status) {
-  JsonWriter json = json_object().bytes("name", status.info.name).number("id", status.info.id);
-  json.text("role", to_string(status.role)).number("term", status.term);
-  json.number("leader", status.leader).number("commit_index", status.commit_index);
-  json.number("applied_index", status.applied_index).number("revision", status.revision);
-  json.bytes("version", status.version).number("feature_level", status.feature_level);
-  json.bytes("endpoint", status.info.client_address).number("last_index", status.last_index);
-  json.number("compact_revision", status.compact_revision);
-  json.integer("uptime_ms", status.uptime.count()).number("log_bytes", status.log_bytes);
-  json.number("state_bytes", status.state_bytes).number("leases", status.leases);
-  json.number("watches", status.watches).number("connections", status.connections);
-  json.integer("loop_stall_max_us", status.loop_stall_max.count());
-  json.number("disk_free_bytes", status.disk_free_bytes);
-  json.number("disk_reserve_bytes", status.disk_reserve_bytes);
-  json.boolean("draining", status.draining);
-  json.bytes("oldest_version", status.oldest_version);
-  json.number("feature_level_known", status.feature_level_known);
-  json.objects("quotas", status.quotas, write_quota).array("warnings");
-  for (const std::string& warning : status.warnings) json.bytes(JsonWriter::kItem, warning);
-  return json.end_array();
-}
 
 // The role shown for a member that did not answer.
 std::string_view role_of(const Error& error) {
@@ -57,7 +30,7 @@ JsonWriter json_of_member(const MemberInfo& member, const Error& error,
   object.text("role", role_of(error)).null("term").null("leader").null("commit_index");
   object.null("applied_index").null("revision").null("version");
   object.bytes("endpoint", member.client_address).bytes("error", error.message);
-  add_outage(object, outage_of(member, progress));
+  write_outage(object, outage_of(member, progress));
   return object;
 }
 
@@ -261,7 +234,7 @@ JsonWriter json_of_health(const HealthResult& health, const FaultTolerance& tole
   for (const MemberInfo& member : members) {
     const auto outage = outage_of(member, progress);
     if (!outage) continue;
-    add_outage(json.object().bytes("name", member.name), outage);
+    write_outage(json.object().bytes("name", member.name), outage);
     json.end_object();
   }
   json.end_array().array("settings_differ");
@@ -283,9 +256,10 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
   for (const MemberInfo& member : members) {
     const auto status = answers.statuses.find(member.id);
     const bool answered = status != answers.statuses.end();
-    if (context.out().json()) {
-      context.out().object(answered ? json_of_member(status->second)
-                                    : json_of_member(member, answers.error_of(member), progress));
+    if (context.out().json() && answered) {
+      context.out().object(status->second, write_status, Unset::kZero);
+    } else if (context.out().json()) {
+      context.out().object(json_of_member(member, answers.error_of(member), progress));
     } else {
       rows.push_back(answered ? row_of(members, status->second)
                               : row_of(member, answers.error_of(member)));

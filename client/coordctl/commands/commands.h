@@ -523,7 +523,6 @@ ExitCode config_unset(Context& context, const SettingArguments& arguments);
 ExitCode config_list(Context& context);
 // For a setting whose values differ: which, and what to do.
 std::string difference_text(const SettingStatus& setting);
-void write_quota(JsonWriter& json, const QuotaStatus& quota);
 
 struct ActivityArguments {
   ActivityQuery query;

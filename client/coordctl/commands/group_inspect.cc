@@ -7,18 +7,11 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
 namespace {
-
-JsonWriter group_summary_json(const GroupInfo& group) {
-  JsonWriter json = json_object().bytes("name", group.name);
-  json.number("shard_count", group.shard_count).number("worker_count", group.worker_count);
-  json.number("moving", group.moving).number("unowned", group.unowned);
-  json.number("failing", group.failing).number("hung", group.hung).number("waiting", group.waiting);
-  return json;
-}
 
 std::string group_summary_text(const GroupInfo& group) {
   std::string text =
@@ -27,31 +20,6 @@ std::string group_summary_text(const GroupInfo& group) {
   if (group.failing + group.hung + group.waiting == 0) return text;
   return fmt::format("{}\t{} failing\t{} hung\t{} waiting", text, group.failing, group.hung,
                      group.waiting);
-}
-
-JsonWriter group_json(const GroupInfo& group) {
-  JsonWriter result = group_summary_json(group);
-  result.objects("workers", group.workers, [](JsonWriter& json, const GroupInfo::Worker& worker) {
-    const LockHolder& holder = worker.holder;
-    json.number("session", holder.session).bytes("value", worker.value);
-    json.boolean("leaving", worker.leaving).bytes("name", holder.name).bytes("host", holder.host);
-    json.number("pid", holder.pid).integer("delay_ms", holder.delay.count());
-    json.optional_bytes("id", worker.id).integer("return_within_ms", worker.return_within.count());
-    json.boolean("standby", worker.standby);
-  });
-  result.objects("shards", group.shards, [&group](JsonWriter& json, const GroupInfo::Slot& shard) {
-    json.integer("number", &shard - group.shards.data());
-    shard.session.is_zero() ? json.null("session") : json.number("session", shard.session);
-    shard.token.is_zero() ? json.null("token") : json.number("token", shard.token);
-    json.boolean("wanted", shard.wanted).integer("wanted_ms", shard.wanted_for.count());
-    json.integer("delay_ms", shard.delay.count()).boolean("stopping", shard.stopping);
-    json.optional_text("trouble",
-                       shard.trouble == ShardTrouble::kNone ? "" : to_string(shard.trouble));
-    json.integer("trouble_ms", shard.trouble_time.count()).optional_bytes("reason", shard.reason);
-    json.optional_bytes("worker_id", shard.worker_id);
-    shard.lent_by.is_zero() ? json.null("lent_by") : json.number("lent_by", shard.lent_by);
-  });
-  return result;
 }
 
 // Empty if the shard runs at its own worker, or is about to.
@@ -135,7 +103,7 @@ ExitCode group_list(Context& context, const std::string& prefix) {
   const Result<std::vector<GroupInfo>> groups = context.client().group_list(prefix);
   if (!groups) return context.out().fail(groups.error());
   for (const GroupInfo& group : *groups) {
-    context.out().result(group_summary_json(group), group_summary_text(group));
+    context.out().result(group, write_group_counts, group_summary_text(group));
   }
   return ExitCode::kOk;
 }
@@ -143,7 +111,9 @@ ExitCode group_list(Context& context, const std::string& prefix) {
 ExitCode group_show(Context& context, const std::string& name) {
   const Result<GroupInfo> group = context.client().group_show(name);
   if (!group) return context.out().fail(group.error());
-  context.out().result(group_json(*group), group_text(*group));
+  JsonWriter json = json_object();
+  write_group(json, *group);
+  context.out().result(json, group_text(*group));
   return ExitCode::kOk;
 }
 

@@ -14,6 +14,7 @@
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
 #include "raft/storage/files.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -44,20 +45,11 @@ Status read_live_history(Context& context, const HistoryArguments& arguments,
 }
 
 void print_version(const Printer& out, const KeyVersion& version) {
+  if (out.json()) return out.object(version, write_key_version);
   const std::string time = version.time_ms == 0 ? "-" : format_time(version.time_ms);
-  if (!out.json()) {
-    return out.line(fmt::format("{}\t{}\t{}\t{}", version.revision, time,
-                                version.author.empty() ? "-" : escape(version.author),
-                                version.deleted ? "delete" : "put\t" + escape(version.value)));
-  }
-  JsonWriter fields = json_object().number("revision", version.revision);
-  fields.optional_time("time", version.time_ms).optional_label("author", version.author);
-  fields.boolean("deleted", version.deleted);
-  if (!version.deleted) {
-    fields.bytes("value", version.value).number("create_revision", version.create_revision);
-    fields.number("version", version.version).number("lease", version.lease);
-  }
-  out.object(std::move(fields));
+  out.line(fmt::format("{}\t{}\t{}\t{}", version.revision, time,
+                       version.author.empty() ? "-" : escape(version.author),
+                       version.deleted ? "delete" : "put\t" + escape(version.value)));
 }
 
 // Prints one line of `get --prefix`. Key and value are escaped, so the line has exactly one tab.

@@ -9,34 +9,18 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
 namespace {
 
-// The fields that every lease command prints.
-JsonWriter json_of_lease(LeaseId id, milliseconds ttl, milliseconds remaining) {
-  JsonWriter json = json_object().number("id", id).integer("ttl_ms", ttl.count());
-  return json.integer("remaining_ms", remaining.count());
-}
-
 // A lease lasts its TTL from the sending of its grant or renewal.
 JsonWriter json_of_lease(LeaseId id, milliseconds ttl, std::chrono::steady_clock::time_point sent) {
   const auto took = std::chrono::ceil<milliseconds>(std::chrono::steady_clock::now() - sent);
-  return json_of_lease(id, ttl, ttl - std::min(ttl, took));
-}
-
-void write_lock_name(JsonWriter& json, const LockName& lock) {
-  json.bytes("name", lock.name).boolean("election", lock.election);
-}
-
-JsonWriter json_of_lease(const LeaseInfo& lease) {
-  JsonWriter fields = json_of_lease(lease.id, lease.ttl, lease.remaining);
-  fields.boolean("session", lease.session).bytes("name", lease.name).bytes("host", lease.host);
-  fields.number("pid", lease.pid).number("attached_keys", lease.attached_keys);
-  fields.objects("held", lease.held, write_lock_name);
-  fields.objects("waiting", lease.waiting, write_lock_name);
-  return fields.optional_label("owner", lease.owner);
+  JsonWriter json = json_object();
+  write_ttl(json, id, ttl, ttl - std::min(ttl, took));
+  return json;
 }
 
 std::string text_of(const LeaseInfo& lease) {
@@ -57,13 +41,9 @@ std::string text_of(const LeaseInfo& lease) {
   return text;
 }
 
-void print(const Printer& out, const LeaseInfo& lease) {
-  out.result(json_of_lease(lease), text_of(lease));
-}
-
 ExitCode print_all(Context& context, const Result<std::vector<LeaseInfo>>& leases) {
   if (!leases) return context.out().fail(leases.error());
-  for (const LeaseInfo& lease : *leases) print(context.out(), lease);
+  for (const LeaseInfo& lease : *leases) context.out().result(lease, write_lease, text_of(lease));
   return ExitCode::kOk;
 }
 
@@ -111,9 +91,7 @@ ExitCode lease_ttl(Context& context, LeaseId id) {
   const Result<LeaseInfo> lease = context.client().lease_info(id);
   if (!lease) return context.out().fail(lease.error());
   if (context.out().json()) {
-    JsonWriter json = json_of_lease(*lease).array("keys");
-    for (const std::string& key : lease->keys) json.bytes(JsonWriter::kItem, key);
-    context.out().object(json.end_array());
+    context.out().object(*lease, write_lease_with_keys);
     return ExitCode::kOk;
   }
   context.out().line(text_of(*lease));

@@ -8,6 +8,7 @@
 #include "client/coordctl/commands/tree.h"
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -18,11 +19,6 @@ using PrintEntry = void (*)(const Printer&, const ListEntry&);
 void print_name(const Printer& out, const ListEntry& entry) {
   if (!out.json()) return out.line(escape(entry.name));
   out.object(json_object().bytes("key", entry.name));
-}
-
-JsonWriter json_of_sums(const ListEntry& entry) {
-  JsonWriter json = json_object().bytes("key", entry.name).boolean("prefix", !entry.key);
-  return json.number("keys", entry.keys).number("bytes", entry.bytes);
 }
 
 std::string sums_text(std::uint64_t keys, std::uint64_t bytes) {
@@ -46,12 +42,12 @@ std::vector<QuotaStatus> quotas_around(Client& client, const std::string& prefix
 }
 
 void print_sums(const Printer& out, const ListEntry& entry) {
-  if (out.json()) return out.object(json_of_sums(entry));
+  if (out.json()) return out.object(entry, write_list_sums);
   out.line(sums_text(entry.keys, entry.bytes) + '\t' + escape(entry.name));
 }
 
 void print_details(const Printer& out, const ListEntry& entry) {
-  if (!entry.key && out.json()) return print_sums(out, entry);
+  if (out.json()) return out.object(entry, write_list_entry);
   if (!entry.key) {
     return out.line(fmt::format("{}\t{} {}\t-\t-\t-\t-\t{}", entry.bytes, entry.keys,
                                 entry.keys == 1 ? "key" : "keys", escape(entry.name)));
@@ -59,15 +55,9 @@ void print_details(const Printer& out, const ListEntry& entry) {
   const KeyVersion& key = *entry.key;
   const std::uint64_t size = entry.bytes - entry.name.size();
   const std::string time = key.time_ms == 0 ? "-" : format_time(key.time_ms);
-  if (!out.json()) {
-    return out.line(fmt::format("{}\t{}\t{}\t{}\t{}\t{}\t{}", size, key.version, key.revision,
-                                key.lease.is_zero() ? "-" : fmt::to_string(key.lease), time,
-                                key.author.empty() ? "-" : escape(key.author), escape(entry.name)));
-  }
-  JsonWriter json = json_of_sums(entry).number("size", size);
-  json.number("create_revision", key.create_revision).number("mod_revision", key.revision);
-  json.number("version", key.version).number("lease", key.lease);
-  out.object(json.optional_time("time", key.time_ms).optional_label("author", key.author));
+  out.line(fmt::format("{}\t{}\t{}\t{}\t{}\t{}\t{}", size, key.version, key.revision,
+                       key.lease.is_zero() ? "-" : fmt::to_string(key.lease), time,
+                       key.author.empty() ? "-" : escape(key.author), escape(entry.name)));
 }
 
 // Prints the entries up to the limit, unless `print` is null. Returns the last page that was read.
@@ -129,7 +119,7 @@ ExitCode du(Context& context, const ListArguments& arguments) {
   JsonWriter json = json_object().number("keys", total->keys).number("bytes", total->bytes);
   json.number("revision", total->revision);
   const std::vector<QuotaStatus> quotas = quotas_around(context.client(), arguments.prefix);
-  if (!quotas.empty()) json.objects("quotas", quotas, write_quota);
+  if (!quotas.empty()) write_quotas(json, quotas, Unset::kZero);
   out.result(json, sums_text(total->keys, total->bytes));
   if (out.json()) return ExitCode::kOk;
   for (const QuotaStatus& quota : quotas) {

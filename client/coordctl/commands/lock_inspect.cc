@@ -14,31 +14,6 @@ namespace coord::ctl {
 
 namespace {
 
-std::string_view to_string(LockMode mode) {
-  return mode == LockMode::kShared ? "shared" : "exclusive";
-}
-
-void write_holder(JsonWriter& json, const LockHolder& holder) {
-  json.number("session", holder.session).number("token", holder.token);
-  json.text("since", format_time(holder.since_ms)).bytes("host", holder.host);
-  json.number("pid", holder.pid).bytes("name", holder.name);
-  json.text("mode", to_string(holder.mode)).number("take", holder.take);
-  json.number("name_count", holder.name_count).integer("delay_ms", holder.delay.count());
-  json.boolean("stopping", holder.stopping);
-}
-
-void write_lock(JsonWriter& json, const LockInfo& lock) {
-  json.bytes("name", lock.lock.name);
-  if (lock.lock.election) {
-    json.bytes("value", lock.value);
-  } else {
-    json.text("mode", to_string(lock.mode)).number("permits", lock.permits);
-  }
-  json.objects("holders", lock.holders, write_holder);
-  json.objects("waiters", lock.waiters, write_holder);
-  json.objects("delayed", lock.delayed, write_holder);
-}
-
 std::string text_of(const LockHolder& holder) {
   return fmt::format("session {}  {}:{} ({})  since {}", holder.session, escape(holder.host),
                      holder.pid, escape(holder.name), format_time(holder.since_ms));
@@ -75,14 +50,6 @@ std::string text_of(const LockInfo& lock) {
   }
   for (const LockHolder& waiter : lock.waiters) text += "\n  waits  " + text_of(waiter, lock);
   return text;
-}
-
-void print(const Printer& out, const LockInfo& lock) {
-  if (out.json()) {
-    out.object(lock, write_lock);
-  } else {
-    out.line(text_of(lock));
-  }
 }
 
 void print_leader(const Printer& out, const LeaderInfo& leader) {
@@ -146,14 +113,14 @@ ExitCode lock_list(Context& context, const LockName& prefix) {
     }
     return code;
   }
-  for (const LockInfo& lock : *locks) print(context.out(), lock);
+  for (const LockInfo& lock : *locks) context.out().result(lock, write_lock, text_of(lock));
   return ExitCode::kOk;
 }
 
 ExitCode lock_show(Context& context, const LockName& lock) {
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
-  print(context.out(), *info);
+  context.out().result(*info, write_lock, text_of(*info));
   return ExitCode::kOk;
 }
 
@@ -210,7 +177,7 @@ ExitCode lock_break(Context& context, const BreakArguments& arguments) {
     }
     if (!broken) return context.out().fail(broken.error());
     JsonWriter json = json_object().bytes("name", lock.name).boolean("broken", true);
-    write_holder(json.object("holder"), holder);
+    write_holder(json.object("holder"), holder, Tokens::kIncluded);
     context.out().result(json.end_object(),
                          fmt::format("{}\ttaken from token {}  {}", escape(lock.name), holder.token,
                                      text_of(holder)));

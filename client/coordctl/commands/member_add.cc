@@ -16,6 +16,7 @@
 #include "client/coordctl/commands/members.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/signal_waiter.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 

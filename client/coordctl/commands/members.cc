@@ -12,6 +12,7 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -57,21 +58,10 @@ const MemberInfo* find(const std::vector<MemberInfo>& members, MemberId id) {
   return found == members.end() ? nullptr : &*found;
 }
 
-const MemberProgress* progress_of(const MembersProgress& all, MemberId id) {
-  const auto found = std::find_if(all.members.begin(), all.members.end(),
-                                  [&](const MemberProgress& member) { return member.id == id; });
-  return found == all.members.end() ? nullptr : &*found;
-}
-
 std::optional<MemberOutage> outage_of(const MemberInfo& member,
                                       const Result<MembersProgress>& all) {
   const MemberProgress* progress = all ? progress_of(*all, member.id) : nullptr;
   return progress != nullptr ? progress->down : member.down;
-}
-
-void add_outage(JsonWriter& object, const std::optional<MemberOutage>& outage) {
-  if (!outage) return;
-  object.text("down_since", format_time(outage->since_ms)).bytes("down_reason", outage->reason);
 }
 
 void note_outages(const Printer& out, const std::vector<MemberInfo>& members,
@@ -189,42 +179,9 @@ void report_done(const Printer& out, std::string_view done, const std::string& n
 
 namespace {
 
-std::string_view role_of(MemberId leader, const MemberInfo& member) {
-  if (member.learner) return "learner";
-  return member.id == leader ? "leader" : "voter";
-}
-
-const MemberProgress* progress_if_known(const Result<MembersProgress>& all, MemberId id) {
-  return all ? progress_of(*all, id) : nullptr;
-}
-
-// A leader knows nothing of the log of a member that has never answered it.
-std::optional<std::uint64_t> behind(Index last, const MemberProgress& progress) {
-  if (!progress.recently_active && progress.match_index.is_zero()) return std::nullopt;
-  return last.value() - std::min(last.value(), progress.match_index.value());
-}
-
-JsonWriter json_of_listed(MemberId leader, const MemberInfo& member,
-                          const Result<MembersProgress>& all) {
-  JsonWriter object = json_object().bytes("name", member.name).number("id", member.id);
-  object.text("role", role_of(leader, member)).bytes("peer", member.peer_address);
-  object.bytes("endpoint", member.client_address);
-  if (const MemberProgress* progress = progress_if_known(all, member.id)) {
-    object.boolean("active", progress->recently_active);
-    object.text("replication", to_string(progress->replication));
-    object.number("match_index", progress->match_index);
-    if (const auto lag = behind(all->last_index, *progress)) {
-      object.number("behind", *lag);
-    }
-    object.boolean("caught_up", progress->caught_up).boolean("draining", progress->draining);
-  }
-  add_outage(object, outage_of(member, all));
-  return object;
-}
-
 TableRow row_of(MemberId leader, const MemberInfo& member, const Result<MembersProgress>& all) {
-  const MemberProgress* progress = progress_if_known(all, member.id);
-  const auto lag = progress == nullptr ? std::nullopt : behind(all->last_index, *progress);
+  const MemberProgress* progress = all ? progress_of(*all, member.id) : nullptr;
+  const auto lag = progress == nullptr ? std::nullopt : entries_behind(all->last_index, *progress);
   const auto field = [](const std::string& text) { return text.empty() ? "-" : escape(text); };
   return {display_name(member),
           fmt::to_string(member.id),
@@ -252,7 +209,7 @@ ExitCode member_list(Context& context) {
   std::vector<TableRow> rows = {{"NAME", "ID", "ROLE", "PEER", "ENDPOINT", "HEARD", "BEHIND"}};
   for (const MemberInfo& member : members->members) {
     if (context.out().json()) {
-      context.out().object(json_of_listed(leader, member, progress));
+      context.out().object(member, write_member, leader, progress ? &*progress : nullptr);
     } else {
       rows.push_back(row_of(leader, member, progress));
     }

@@ -17,15 +17,13 @@ std::string display_name(const std::vector<MemberInfo>& members, MemberId id);
 Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std::string& name);
 Result<MemberInfo> find_member(Client& client, const std::string& name);
 
-// Both return null if there is no such member.
+// Null if there is no such member.
 const MemberInfo* find(const std::vector<MemberInfo>& members, MemberId id);
-const MemberProgress* progress_of(const MembersProgress& all, MemberId id);
 
 // Since when and why a member is down: as the leader sees it or, without one, the member that sent
 // the list.
 std::optional<MemberOutage> outage_of(const MemberInfo& member, const Result<MembersProgress>& all);
-// These report outages as JSON fields, and in text output as notes.
-void add_outage(JsonWriter& object, const std::optional<MemberOutage>& outage);
+// Prints a note for each member that is down, unless the output is JSON.
 void note_outages(const Printer& out, const std::vector<MemberInfo>& members,
                   const Result<MembersProgress>& all);
 

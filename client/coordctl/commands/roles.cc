@@ -12,6 +12,7 @@
 #include "client/coordctl/rights/rights.h"
 #include "raft/base/ascii.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -36,16 +37,6 @@ std::string range_text(const KeyRange& range) {
 std::string rule_line(const std::string& role, const AccessRule& rule) {
   return fmt::format("{}\t{}\t{}\t{}", escape(role), rule.deny ? "deny" : "allow",
                      to_string(rule.right), has_range(rule.right) ? range_text(rule.range) : "all");
-}
-
-void write_rule(JsonWriter& json, const AccessRule& rule) {
-  json.text("right", to_string(rule.right)).boolean("deny", rule.deny);
-  if (!has_range(rule.right)) return;
-  const KeyRange::Kind kind = rule.range.kind();
-  const bool bounds = kind == KeyRange::Kind::kBetween || kind == KeyRange::Kind::kFrom;
-  json.bytes(bounds ? "from" : "key", rule.range.begin());
-  if (kind == KeyRange::Kind::kPrefix) json.boolean("prefix", true);
-  if (kind == KeyRange::Kind::kBetween) json.bytes("end", rule.range.end());
 }
 
 Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
@@ -149,10 +140,6 @@ void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::st
   out.note(fmt::format("{} may have gained rights from other roles: {} denied {} on {}{}", users,
                        brief(role.name), to_string(first->right), range_text(first->range),
                        others == 0 ? "" : fmt::format(", and {} more", others)));
-}
-
-void write_role(JsonWriter& json, const RoleInfo& role) {
-  json.bytes("name", role.name).objects("rules", role.rules, write_rule);
 }
 
 std::vector<std::string> lines_of(const RoleInfo& role) {

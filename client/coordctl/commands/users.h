@@ -38,7 +38,6 @@ void note_revoked_name(const Printer& out, const std::string& user, std::uint64_
 Result<RoleInfo> find_role(Client& client, const std::string& name);
 
 // As `role list` prints it.
-void write_role(JsonWriter& json, const RoleInfo& role);
 std::vector<std::string> lines_of(const RoleInfo& role);
 
 // Warns if the role denies anything, because `users` can then gain rights by losing it.

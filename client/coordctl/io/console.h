@@ -47,15 +47,18 @@ class Printer final {
 
   bool json() const { return json_; }
   void object(JsonWriter json) const { line(json.end_object().take()); }
-  // The object whose fields `write(json, record)` writes.
-  void object(const auto& record, auto write) const {
+  // The object whose fields `write(json, record, more...)` writes.
+  void object(const auto& record, auto write, const auto&... more) const {
     JsonWriter json = json_object();
-    write(json, record);
+    write(json, record, more...);
     object(std::move(json));
   }
   // Prints the form that is selected.
   void result(const JsonWriter& json, std::string_view text) const {
     json_ ? object(json) : line(text);
+  }
+  void result(const auto& record, auto write, std::string_view text) const {
+    json_ ? object(record, write) : line(text);
   }
   void line(std::string_view text) const;
   // Writes the bytes without a newline.

@@ -21,10 +21,6 @@ inline constexpr std::array kAccessRights = {AccessRight::kRead, AccessRight::kW
                                              AccessRight::kLock, AccessRight::kAdmin,
                                              AccessRight::kBackup};
 
-inline bool has_range(AccessRight right) {
-  return right != AccessRight::kAdmin && right != AccessRight::kBackup;
-}
-
 // As in the state, two spellings of a range are the same rule. An empty range has no interval.
 using RuleKey = std::pair<AccessRight, std::optional<service::RuleInterval>>;
 using RuleSet = std::map<RuleKey, AccessRule>;

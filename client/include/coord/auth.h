@@ -53,34 +53,9 @@ struct TlsOptions {
   }
 };
 
-enum class AccessRight : std::uint8_t {
-  kRead,    // keys: get, compare, watch, history
-  kWrite,   // keys: put, delete
-  kLock,    // names of locks and elections: acquire, campaign, inspect
-  kAdmin,   // everything, whatever other rules say; the range is ignored
-  kBackup,  // read_snapshot() and record_backup(); the range is ignored
-};
-// "read", "write", "lock", "admin", "backup"
-std::string_view to_string(AccessRight right);
-
-// A user may access a range if the user's roles together allow all of it, and none of them denies
-// any part of it.
-struct AccessRule {
-  AccessRight right = AccessRight::kRead;
-  KeyRange range = KeyRange::all();
-  bool deny = false;
-
-  friend bool operator==(const AccessRule&, const AccessRule&) = default;
-};
-
 // Whether a user may gain a right by losing a role that denies it. A refusal is kInvalidArgument,
 // with the cause kWouldGainRight.
 enum class Gain : std::uint8_t { kRefuse, kAllow };
-
-struct RoleInfo {
-  std::string name = {};
-  std::vector<AccessRule> rules = {};
-};
 
 // What Client::evict_user() has ended. After a failover, it may have been more.
 struct Evicted {

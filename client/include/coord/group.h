@@ -111,52 +111,6 @@ class [[nodiscard]] Group {
   View view_;
 };
 
-// Why a shard's work does not run.
-enum class ShardTrouble : std::uint8_t {
-  kNone,
-  kFailing,
-  kHung,     // it does not stop, so the shard cannot move or start again
-  kWaiting,  // for the next worker with its id
-};
-std::string_view to_string(ShardTrouble trouble);
-
-struct GroupInfo {
-  struct Worker {
-    LockHolder holder = {};  // its session, name, host, pid and delay
-    std::string value = {};
-    bool leaving = false;
-    std::string id = {};
-    milliseconds return_within{0};
-    bool standby = false;  // another worker with its id is active
-  };
-  struct Slot {
-    LeaseId session = {};  // zero: no owner
-    LockToken token = {};  // during a delay, that of the former owner
-    bool wanted = false;
-    milliseconds wanted_for{0};
-    milliseconds delay{0};  // what is left
-    ShardTrouble trouble = ShardTrouble::kNone;
-    milliseconds trouble_time{0};  // since it began to fail or hang; what is left of a wait
-    std::string reason = {};       // from its worker
-    std::string worker_id = {};    // of the share that it belongs to
-    LeaseId lent_by = {};          // the worker at which it kept failing; zero: none
-    bool stopping = false;         // it was broken, and its former owner has not let go yet
-  };
-
-  std::string name = {};
-  std::uint32_t shard_count = 0;
-  std::uint32_t worker_count = 0;
-  std::uint32_t moving = 0;  // shards that are wanted back
-  std::uint32_t unowned = 0;
-  // Only from Client::group_show():
-  std::vector<Worker> workers = {};
-  std::vector<Slot> shards = {};  // by number
-  // Shards, by their trouble. Also in a list.
-  std::uint32_t failing = 0;
-  std::uint32_t hung = 0;
-  std::uint32_t waiting = 0;
-};
-
 struct BreakShardOptions {
   bool skip_delay = false;  // as Client::lock_break_now()
   milliseconds timeout{0};

@@ -51,78 +51,6 @@ struct KeyValue {
   }
 };
 
-// One version in a key's history.
-struct KeyVersion {
-  Revision revision = {};
-  bool deleted = false;
-  std::string value = {};
-  std::uint64_t time_ms = 0;  // time of the change, since the Unix epoch; 0: unknown
-  std::string author = {};    // the client that made the change; empty: unknown
-  Revision create_revision = {};
-  std::uint64_t version = 0;
-  LeaseId lease = {};
-
-  friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
-};
-
-// Keys are byte strings, ordered bytewise.
-class KeyRange {
- public:
-  enum class Kind : std::uint8_t { kKey, kPrefix, kBetween, kFrom };
-
-  static KeyRange key(std::string key) { return {Kind::kKey, std::move(key), {}}; }
-  // Every key that starts with `prefix`; empty: every key, but see all().
-  static KeyRange prefix(std::string prefix) { return {Kind::kPrefix, std::move(prefix), {}}; }
-  // begin <= key < end
-  static KeyRange between(std::string begin, std::string end) {
-    return {Kind::kBetween, std::move(begin), std::move(end)};
-  }
-  // begin <= key
-  static KeyRange from(std::string begin) { return {Kind::kFrom, std::move(begin), {}}; }
-  // Equal to an empty prefix, but only this one can be deleted: an empty prefix or start may
-  // come from an unset variable, so a delete refuses it with kInvalidArgument.
-  static KeyRange all() {
-    KeyRange range = prefix({});
-    range.is_all_ = true;
-    return range;
-  }
-
-  Kind kind() const { return kind_; }
-  const std::string& begin() const { return begin_; }
-  const std::string& end() const { return end_; }  // kBetween only
-  bool is_all() const { return is_all_; }          // made by all()
-
-  friend bool operator==(const KeyRange& a, const KeyRange& b) {
-    return a.kind_ == b.kind_ && a.begin_ == b.begin_ && a.end_ == b.end_;
-  }
-
- private:
-  KeyRange(Kind kind, std::string begin, std::string end)
-      : kind_(kind), begin_(std::move(begin)), end_(std::move(end)) {}
-
-  Kind kind_;
-  bool is_all_ = false;
-  std::string begin_ = {};
-  std::string end_ = {};
-};
-
-// Identifies the responding member and its state.
-struct ResponseHeader {
-  ClusterId cluster = {};
-  MemberId member = {};
-  Revision revision = {};   // newest revision that the member had applied
-  std::uint64_t epoch = 0;  // revisions of different epochs cannot be compared
-  Term term = {};
-};
-
-// Locks and elections have separate namespaces.
-struct LockName {
-  std::string name = {};
-  bool election = false;
-
-  friend bool operator==(const LockName&, const LockName&) = default;
-};
-
 // A fencing condition on a write. The write applies only while `token` is the lock holder's token,
 // and otherwise fails with kStaleToken. Get one from a Lock, Leadership or Shard, or fill in
 // another process's token. A guard without a token always fails, and so does Guard().
@@ -349,12 +277,6 @@ struct ListOptions {
   Revision revision = {};      // zero: the newest
   milliseconds timeout{0};
 };
-struct ListEntry {
-  std::string name = {};
-  std::uint64_t keys = 0;
-  std::uint64_t bytes = 0;             // of keys and values
-  std::optional<KeyVersion> key = {};  // without its value. Nothing: `name` is a prefix
-};
 struct ListResult {
   std::vector<ListEntry> entries = {};
   std::string cursor = {};  // empty on the last page. Another page can have no entries
@@ -380,51 +302,10 @@ struct KillOptions {
   bool skip_delay = false;  // as Client::lock_break_now(), also after an earlier kill
   milliseconds timeout{0};
 };
-struct LeaseInfo {
-  LeaseId id = {};
-  milliseconds ttl{0};
-  milliseconds remaining{0};  // as the leader sees it
-  bool session = false;
-  std::string name = {};
-  std::string host = {};
-  std::uint32_t pid = 0;
-  std::uint64_t attached_keys = 0;
-  std::vector<LockName> held = {};
-  std::uint64_t granted_at_ms = 0;     // Unix time, by the granting leader's clock
-  std::vector<std::string> keys = {};  // lease_info() only
-  std::string owner = {};              // the user who granted it; empty: none
-  std::vector<LockName> waiting = {};  // the queues that it is in
-};
 
 // ------------------------------------------------------------------------------------------------
 // Inspecting locks and elections
 
-enum class LockMode : std::uint8_t { kExclusive = 0, kShared = 1 };
-
-struct LockHolder {
-  LeaseId session = {};
-  LockToken token = {};        // zero for a waiter
-  std::uint64_t since_ms = 0;  // Unix time, by the granting leader's clock
-  std::string name = {};
-  std::string host = {};
-  std::uint32_t pid = 0;
-  std::uint32_t take = 0;  // permits
-  LockMode mode = LockMode::kExclusive;
-  std::uint32_t name_count = 0;  // the locks that it requested together, including this one
-  milliseconds delay{0};         // as requested; in LockInfo::delayed, what is left
-  bool stopping = false;         // in LockInfo::delayed: it was broken, and has not let go yet
-};
-// A lock has no holders during a delay, or while its first waiter needs another lock too.
-struct LockInfo {
-  LockName lock;
-  LockMode mode = LockMode::kExclusive;
-  std::vector<LockHolder> holders = {};
-  std::vector<LockHolder> waiters = {};  // in order
-  std::string value = {};                // elections: what the leader published
-  Revision revision = {};                // of the last change
-  std::uint32_t permits = 1;
-  std::vector<LockHolder> delayed = {};  // former holders whose delay is running
-};
 // The leader of an election.
 struct LeaderInfo {
   std::string election = {};
@@ -439,64 +320,10 @@ struct LeaderInfo {
 // ------------------------------------------------------------------------------------------------
 // The cluster
 
-enum class MemberRole : std::uint8_t { kFollower, kPreCandidate, kCandidate, kLeader, kLearner };
-// "follower", "precandidate", "candidate", "leader", "learner"
-std::string_view to_string(MemberRole role);
-
-struct MemberOutage {
-  std::uint64_t since_ms = 0;  // since 1970
-  std::string reason = {};
-};
-struct MemberInfo {
-  MemberId id = {};
-  std::string name = {};
-  std::string peer_address = {};
-  std::string client_address = {};  // empty until the member has announced it
-  bool learner = false;
-  std::optional<MemberOutage> down = {};  // set if the responding member cannot reach it
-};
 struct MembersResult {
   std::vector<MemberInfo> members = {};
   MemberId leader = {};  // zero: the responding member knows no leader
   ResponseHeader header;
-};
-// A quota that is on at one member.
-struct QuotaStatus {
-  std::string name = {};    // coordd's setting, e.g. "max-prefix-keys"
-  std::string prefix = {};  // for a quota on a key prefix
-  std::uint64_t limit = 0;
-  std::uint64_t used = 0;     // for a quota on each client: by the client that uses most
-  std::uint64_t refused = 0;  // requests refused for it since the member started
-};
-struct MemberStatus {
-  MemberInfo info;
-  MemberRole role = MemberRole::kFollower;
-  Term term = {};
-  MemberId leader = {};
-  Index commit_index = {};
-  Index applied_index = {};
-  Index last_index = {};
-  Revision revision = {};
-  Revision compact_revision = {};
-  std::string version = {};
-  // The cluster's feature level, which every member supports.
-  std::uint32_t feature_level = 1;
-  milliseconds uptime{0};
-  std::uint64_t log_bytes = 0;
-  std::uint64_t state_bytes = 0;
-  std::uint64_t leases = 0;
-  std::uint64_t watches = 0;
-  std::uint64_t connections = 0;
-  std::uint64_t digest = 0;
-  microseconds loop_stall_max{0};
-  std::uint64_t disk_free_bytes = 0;
-  std::uint64_t disk_reserve_bytes = 0;  // new data is rejected below this; 0: none or unknown
-  ResponseHeader header;
-  std::vector<QuotaStatus> quotas = {};
-  std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
-  bool draining = false;                   // see Client::drain_member()
-  std::string oldest_version = {};         // that can run the cluster
-  std::uint32_t feature_level_known = 0;   // the highest that this member knows
 };
 struct UpgradeResult {
   std::uint32_t feature_level = 1;
@@ -598,30 +425,6 @@ struct ClusterEvents {
 };
 struct MemberDrained {
   bool leads = false;  // it is still the leader, because no other voter has taken over
-};
-enum class Replication : std::uint8_t { kProbe, kReplicate, kSnapshot };
-// "probe", "replicate", "snapshot"
-std::string_view to_string(Replication replication);
-// A member's replication progress, as seen by the leader.
-struct MemberProgress {
-  MemberId id = {};
-  Index match_index = {};  // its log is known to match the leader's up to here
-  Replication replication = Replication::kProbe;
-  bool caught_up = false;        // it can be promoted to voter
-  bool recently_active = false;  // it responded to the leader within an election timeout
-  // The next two are known only of a member that is active, and usually empty.
-  std::string obstacle = {};  // why it cannot catch up or make up for a voter: "has a full disk"
-  std::string restart_risk = {};  // why it might not come back from a restart
-  // Why its cluster file is not in effect: it is invalid, or differs from the membership.
-  std::string cluster_file_problem = {};
-  bool draining = false;                  // see Client::drain_member()
-  std::optional<MemberOutage> down = {};  // set if the leader cannot reach it
-};
-struct MembersProgress {
-  Index last_index = {};  // of the leader's log
-  std::vector<MemberProgress> members = {};
-  ResponseHeader header;
-  std::string no_room = {};  // why the leader refuses new data; empty if it accepts it
 };
 
 // ------------------------------------------------------------------------------------------------

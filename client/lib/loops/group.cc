@@ -42,10 +42,6 @@ std::uint32_t shard_of(std::string_view key, std::uint32_t shards) {
   return ~crc % shards;
 }
 
-std::string_view to_string(ShardTrouble trouble) {
-  return service::kShardTroubleNames.at(static_cast<std::size_t>(trouble));
-}
-
 Result<ShardOwner> Group::owner_of(std::string_view key) const {
   const Result<ViewSnapshot> mirror = view_.snapshot();
   if (!mirror.ok()) return mirror.error();

@@ -30,23 +30,6 @@ schema::Right to_wire(AccessRight right) {
   return schema::Right::READ;
 }
 
-// Unset for a right that only a newer member knows.
-std::optional<AccessRight> to_right(schema::Right right) {
-  for (const AccessRight known : {AccessRight::kRead, AccessRight::kWrite, AccessRight::kLock,
-                                  AccessRight::kAdmin, AccessRight::kBackup}) {
-    if (to_wire(known) == right) return known;
-  }
-  return std::nullopt;
-}
-
-KeyRange to_key_range(schema::KeyRange::Reader range) {
-  std::string begin = to_string(range.getBegin());
-  if (range.isPrefix()) return KeyRange::prefix(std::move(begin));
-  if (range.isEnd()) return KeyRange::between(std::move(begin), to_string(range.getEnd()));
-  if (range.isToEnd()) return KeyRange::from(std::move(begin));
-  return KeyRange::key(std::move(begin));
-}
-
 void encode_account(schema::AuthChange::Account::Builder target, const op::ChangeAuth& op) {
   target.setUser(to_text(op.user));
   target.setPassword(to_data(op.password.reveal()));
@@ -118,20 +101,6 @@ void encode_auth_change(schema::AuthChange::Builder target, const op::ChangeAuth
     case AuthKind::kUnsetRules:
       return encode_rules(target.initUnsetRules(), op);
   }
-}
-
-RoleInfo to_role_info(schema::RoleInfo::Reader role) {
-  RoleInfo info{.name = to_string(role.getName())};
-  for (const auto rule : role.getRules()) {
-    const std::optional<AccessRight> right = to_right(rule.getRight());
-    if (!right.has_value()) continue;
-    info.rules.push_back({.right = *right,
-                          .range = right == AccessRight::kAdmin || right == AccessRight::kBackup
-                                       ? KeyRange::all()
-                                       : to_key_range(rule.getRange()),
-                          .deny = rule.getDeny()});
-  }
-  return info;
 }
 
 // The two lists, which are sorted by name and paginated alike.

@@ -93,8 +93,7 @@ rpc::Task<Status> perform(Core& core, op::EndpointStatus& op, MemberStatus& resu
   const Call call{.route = Route::kAny, .deadline = core.deadline(op.timeout)};
   return at_chosen(core, op.endpoint, call, [&](Attempt attempt) {
     return attempt.send(attempt.connection.cluster().statusRequest(), [&](auto answer) {
-      result = to_member_status(answer.getStatus());
-      result.header = to_header(answer.getHeader());
+      result = to_member_status(answer.getHeader(), answer.getStatus());
     });
   });
 }
@@ -206,14 +205,11 @@ rpc::Task<Status> perform(Core& core, op::ListKeys& op, ListResult& result) {
     query.setCursor(to_data(options.cursor));
     query.setRevision(options.revision.value());
     return attempt.send(kj::mv(request), [&](auto answer) {
-      result = {.cursor = to_string(answer.getCursor()),
+      result = {.entries = decode_all(answer.getEntries(), to_list_entry),
+                .cursor = to_string(answer.getCursor()),
                 .revision = Revision(answer.getRevision()),
                 .keys = answer.getKeys(),
                 .bytes = answer.getBytes()};
-      for (const auto entry : answer.getEntries()) {
-        result.entries.push_back({to_string(entry.getName()), entry.getKeys(), entry.getBytes()});
-        if (!entry.getSubtree()) result.entries.back().key = to_key_version(entry.getKey());
-      }
     });
   });
 }

@@ -30,31 +30,6 @@ void encode_change(schema::MemberChange::Builder target, const op::UpdateMember&
   update.setPeerAddress(to_text(change.peer_address));
 }
 
-Replication to_replication(schema::MemberProgress::Replication replication) {
-  switch (replication) {
-    case schema::MemberProgress::Replication::PROBE:
-      return Replication::kProbe;
-    case schema::MemberProgress::Replication::REPLICATE:
-      return Replication::kReplicate;
-    case schema::MemberProgress::Replication::SNAPSHOT:
-      return Replication::kSnapshot;
-  }
-  return Replication::kProbe;
-}
-
-MemberProgress to_progress(schema::MemberProgress::Reader member) {
-  return {.id = MemberId(member.getId()),
-          .match_index = Index(member.getMatchIndex()),
-          .replication = to_replication(member.getReplication()),
-          .caught_up = member.getCaughtUp(),
-          .recently_active = member.getRecentlyActive(),
-          .obstacle = to_string(member.getObstacle()),
-          .restart_risk = to_string(member.getRestartRisk()),
-          .cluster_file_problem = to_string(member.getClusterFileProblem()),
-          .draining = member.getDraining(),
-          .down = to_outage(member.getDown())};
-}
-
 }  // namespace
 
 rpc::Task<Status> perform(Core& core, op::ProbeMember& op, MemberIdentity& result) {
@@ -95,12 +70,8 @@ rpc::Task<Status> perform(Core& core, op::ChangeMembers& op, MemberChanged& resu
 
 rpc::Task<Status> perform(Core& core, op::Progress& op, MembersProgress& result) {
   return core.calls().retry({.deadline = core.deadline(op.timeout)}, [&](Attempt attempt) {
-    return attempt.send(attempt.connection.membership().progressRequest(), [&](auto answer) {
-      result.last_index = Index(answer.getLastIndex());
-      result.members = decode_all(answer.getMembers(), to_progress);
-      result.header = to_header(answer.getHeader());
-      result.no_room = answer.getNoRoom();
-    });
+    return attempt.send(attempt.connection.membership().progressRequest(),
+                        [&](auto answer) { result = to_members_progress(answer); });
   });
 }
 

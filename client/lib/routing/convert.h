@@ -29,16 +29,8 @@ Error to_error(schema::Failure::Reader failure);
 // `result` is a failure.
 Error to_error(schema::WriteResult::Reader result);
 KeyValue to_key_value(schema::KeyValue::Reader record);
-ResponseHeader to_header(schema::Header::Reader header);
-LockInfo to_lock_info(schema::LockInfo::Reader info);
-GroupInfo to_group_info(schema::GroupInfo::Reader info);
 LockStatus to_lock_status(schema::LockAcquireResult::Reader result,
                           capnp::List<schema::LockInfo>::Reader blocked_by);
-KeyVersion to_key_version(schema::KeyVersion::Reader version);
-LeaseInfo to_lease_info(schema::LeaseInfo::Reader info);
-std::optional<MemberOutage> to_outage(schema::Outage::Reader outage);
-MemberInfo to_member_info(schema::MemberInfo::Reader info);
-MemberStatus to_member_status(schema::MemberStatus::Reader status);
 // Bounded, so that no value from a member can overflow a time.
 milliseconds token_ttl(schema::Login::Reader login);
 Consistency to_consistency(schema::Consistency::Reader consistency);

@@ -16,44 +16,6 @@ namespace coord::service::http {
 
 namespace {
 
-void write_group_counts(JsonWriter& json, schema::GroupInfo::Reader group) {
-  json.bytes("name", view(group.getName())).number("shard_count", group.getShardCount());
-  json.number("worker_count", group.getWorkerCount());
-  json.number("moving", group.getMoving()).number("unowned", group.getUnowned());
-  json.number("failing", group.getFailing()).number("hung", group.getHung());
-  json.number("waiting", group.getWaiting());
-}
-
-void write_group_worker(JsonWriter& json, schema::GroupWorker::Reader worker) {
-  const auto holder = worker.getHolder();
-  json.id("session", holder.getLease()).bytes("value", view(worker.getValue()));
-  json.boolean("leaving", worker.getLeaving()).bytes("name", view(holder.getName()));
-  json.bytes("host", view(holder.getHost())).number("pid", holder.getPid());
-  json.optional_text("user", view(holder.getUser())).number("delay_ms", holder.getDelayMs());
-  json.optional_bytes("id", view(worker.getId()));
-  json.number("return_within_ms", worker.getReturnWithinMs());
-  json.boolean("standby", worker.getStandby());
-}
-
-void write_group(JsonWriter& json, schema::GroupInfo::Reader group) {
-  write_group_counts(json, group);
-  json.objects("workers", group.getWorkers(), write_group_worker).array("shards");
-  std::uint64_t number = group.getFirstShard();
-  for (const auto shard : group.getShards()) {
-    json.object().number("number", number++).optional_id("session", shard.getLease());
-    json.optional_number("token", shard.getToken()).boolean("wanted", shard.getWanted());
-    json.number("wanted_ms", shard.getWantedMs()).number("delay_ms", shard.getDelayMs());
-    const auto trouble = static_cast<std::size_t>(shard.getTrouble());
-    json.optional_text("trouble", trouble == 0 ? "" : kShardTroubleNames.at(trouble));
-    json.number("trouble_ms", shard.getTroubleMs());
-    json.optional_bytes("reason", view(shard.getReason()));
-    json.optional_bytes("worker_id", view(shard.getWorkerId()));
-    json.optional_id("lent_by", shard.getLentBy()).boolean("stopping", shard.getStopping());
-    json.end_object();
-  }
-  json.end_array();
-}
-
 void write_owned_shard(JsonWriter& json, schema::Shard::Reader shard) {
   json.number("number", shard.getNumber()).number("token", shard.getToken());
   json.boolean("wanted", shard.getWanted());
@@ -185,7 +147,7 @@ rpc::Task<Response> get_group(Exchange& exchange) {
   call.setLimit(read_limit(*exchange.arguments));
   call.setCursor(to_data(read_cursor(*exchange.arguments)));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
-    write_group(json, reply.getInfo());
+    write_group(json, to_group_info(reply.getInfo()), reply.getInfo().getFirstShard());
     write_cursor(json, view(reply.getCursor()));
     return at_revision(json, reply.getHeader().getRevision());
   });
@@ -196,7 +158,7 @@ rpc::Task<Response> list_groups(Exchange& exchange) {
   call.setPrefix(to_data(exchange.arguments->bytes("prefix").value_or("")));
   call.setCursor(to_data(read_cursor(*exchange.arguments)));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
-    json.objects("groups", reply.getGroups(), write_group_counts);
+    json.objects("groups", decode_all(reply.getGroups(), to_group_info), write_group_counts);
     write_cursor(json, view(reply.getCursor()));
     return at_revision(json, reply.getHeader().getRevision());
   });

@@ -66,13 +66,8 @@ Instant boot_time(const Exchange& exchange) {
 }
 
 // A lease lasts its TTL from the start of its grant or renewal (P6), however long that call takes.
-std::uint64_t left_of(std::uint64_t ttl_ms, Duration took) {
-  const auto took_ms = static_cast<std::uint64_t>(std::chrono::ceil<milliseconds>(took).count());
-  return ttl_ms - std::min(ttl_ms, took_ms);
-}
-
-void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms, std::uint64_t left_ms) {
-  json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", left_ms);
+milliseconds left_of(milliseconds ttl, Duration took) {
+  return ttl - std::min(ttl, std::chrono::ceil<milliseconds>(took));
 }
 
 // Spares a waiter the short polls by which it would notice that a grant has not reached it.
@@ -83,21 +78,6 @@ void write_queued(JsonWriter& json, const Exchange& exchange, std::uint64_t id,
   }
 }
 
-void write_lock_name(JsonWriter& json, schema::LockName::Reader lock) {
-  json.bytes("name", view(lock.getName())).boolean("election", lock.getElection());
-}
-
-void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
-  write_ttl(json, lease.getId(), lease.getTtlMs(), lease.getRemainingMs());
-  json.boolean("session", lease.getSession());
-  json.bytes("name", view(lease.getName())).bytes("host", view(lease.getHost()));
-  json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys());
-  json.objects("held", lease.getLocks(), write_lock_name);
-  json.objects("waiting", lease.getWaitsFor(), write_lock_name);
-  json.optional_time("granted", lease.getGrantedAtMs());
-  json.optional_text("owner", view(lease.getOwner()));
-}
-
 rpc::Task<Response> list_leases(Exchange& exchange) {
   const LeaseKind kind = lease_kind(exchange);
   auto call = exchange.services().getLease().listRequest();
@@ -106,8 +86,8 @@ rpc::Task<Response> list_leases(Exchange& exchange) {
     call.setAfter(exchange.arguments->number("cursor").value_or(0));
   }
   return plain_call(exchange, call, [kind](auto reply, JsonWriter& json) {
-    const auto leases = reply.getLeases();
-    const std::uint64_t last = leases.size() == 0 ? 0 : leases[leases.size() - 1].getId();
+    const auto leases = decode_all(reply.getLeases(), to_lease_info);
+    const std::uint64_t last = leases.empty() ? 0 : leases.back().id.value();
     json.objects(kind == LeaseKind::kSession ? "sessions" : "leases", leases, write_lease);
     json.boolean("more", reply.getMore()).optional_id("cursor", reply.getMore() ? last : 0);
   });
@@ -134,16 +114,17 @@ rpc::Task<Response> grant_lease(Exchange& exchange) {
   if (failure) co_return *std::move(failure);
 
   const auto granted = call.result().getLeaseGrant();
-  std::uint64_t left_ms = left_of(granted.getTtlMs(), boot_time(exchange) - sent);
+  const milliseconds ttl(granted.getTtlMs());
+  milliseconds left = left_of(ttl, boot_time(exchange) - sent);
   if (numbered) {  // the result may be that of an earlier copy of the request
     auto get = exchange.services().getLease().getRequest();
     get.setId(granted.getId());
     get.setWithoutKeys(true);
     const auto reply = co_await get.send();
-    left_ms = reply.getInfo().getRemainingMs();  // 0 after a failure
+    left = milliseconds(reply.getInfo().getRemainingMs());  // 0 after a failure
   }
   JsonWriter json;
-  write_ttl(json.object(), granted.getId(), granted.getTtlMs(), left_ms);
+  write_ttl(json.object(), LeaseId(granted.getId()), ttl, left);
   Response response(json, 201);
   response.add_header("Location", fmt::format("{}/{}", exchange.request.path(), granted.getId()));
   co_return response;
@@ -153,10 +134,9 @@ rpc::Task<Response> get_lease(Exchange& exchange) {
   auto call = exchange.services().getLease().getRequest();
   call.setId(read_lease_id(exchange));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
-    write_lease(json, reply.getInfo());
-    json.array("keys");
-    for (const auto key : reply.getKeys()) json.bytes(JsonWriter::kItem, view(key));
-    json.end_array();
+    LeaseInfo lease = to_lease_info(reply.getInfo());
+    lease.keys = to_strings(reply.getKeys());
+    write_lease_with_keys(json, lease);
   });
 }
 
@@ -176,7 +156,8 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   // Otherwise a holder that renews faithfully would lose its locks when its token expires.
   exchange.login->renew_if_due();
   JsonWriter json;
-  write_ttl(json.object(), id, result.getTtlMs(), left_of(result.getTtlMs(), took));
+  const milliseconds ttl(result.getTtlMs());
+  write_ttl(json.object(), LeaseId(id), ttl, left_of(ttl, took));
   if (since) json.boolean("lost", result.getLostAt() > *since);
   if (!since) write_queued(json, exchange, id, reply.getHeader());
   co_return json;
@@ -199,7 +180,8 @@ rpc::Task<Response> renew_sessions(Exchange& exchange) {
     const auto result = reply.getResults()[i];
     if (result.isFailure()) continue;
     exchange.login->renew_if_due();
-    write_ttl(json.object(), ids[i], result.getTtlMs(), left_of(result.getTtlMs(), took));
+    const milliseconds ttl(result.getTtlMs());
+    write_ttl(json.object(), LeaseId(ids[i]), ttl, left_of(ttl, took));
     json.number("lost_at", std::min(result.getLostAt(), reply.getHeader().getRevision()));
     write_queued(json, exchange, ids[i], reply.getHeader());
     json.end_object();

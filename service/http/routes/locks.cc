@@ -25,53 +25,12 @@ constexpr seconds kRepeatedWaitMin{1};
 constexpr milliseconds kAwaitRetryDelay{100};
 constexpr seconds kReadRunMax{5};
 
-const char* name_of(schema::LockAcquire::Mode mode) {
-  return mode == schema::LockAcquire::Mode::SHARED ? "shared" : "exclusive";
-}
-
-// The response to a waiter must contain no token but its own. Scripts, such as the example's,
-// search it for "token", and would take a holder's for a grant.
-enum class Tokens { kIncluded, kOmitted };
-
-void write_holders(JsonWriter& json, std::string_view name,
-                   capnp::List<schema::LockHolder>::Reader holders, Tokens tokens) {
-  json.array(name);
-  for (const auto holder : holders) {
-    json.object().id("session", holder.getLease());
-    if (tokens == Tokens::kIncluded) json.number("token", holder.getToken());
-    json.optional_time("since", holder.getSinceMs()).bytes("host", view(holder.getHost()));
-    json.number("pid", holder.getPid()).bytes("name", view(holder.getName()));
-    json.text("mode", name_of(holder.getMode())).number("take", holder.getTake());
-    json.number("name_count", holder.getNames()).number("delay_ms", holder.getDelayMs());
-    json.optional_text("user", view(holder.getUser()));
-    json.boolean("stopping", holder.getStopping()).end_object();
-  }
-  json.end_array();
-}
-
-void write_claims(JsonWriter& json, schema::LockInfo::Reader lock, Tokens tokens) {
-  write_holders(json, "holders", lock.getHolders(), tokens);
-  write_holders(json, "waiters", lock.getWaiters(), tokens);
-  write_holders(json, "delayed", lock.getDelayed(), tokens);
-}
-
-void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
-  json.bytes("name", view(lock.getLock().getName()));
-  if (lock.getLock().getElection()) {
-    json.bytes("value", view(lock.getValue()));
-  } else {
-    json.text("mode", name_of(lock.getMode())).number("permits", lock.getPermits());
-  }
-  write_claims(json, lock, Tokens::kIncluded);
-  json.number("revision", lock.getRevision());
-}
-
 std::string json_of_blockers(capnp::List<schema::LockInfo>::Reader locks) {
   JsonWriter json;
   json.array(JsonWriter::kItem);
   for (const auto lock : locks) {
     json.object().bytes("name", view(lock.getLock().getName()));
-    write_claims(json.number("permits", lock.getPermits()), lock, Tokens::kOmitted);
+    write_claims(json.number("permits", lock.getPermits()), to_lock_info(lock), Tokens::kOmitted);
     json.number("holder_count", lock.getHolderCount());
     json.number("waiter_count", lock.getWaiterCount()).end_object();
   }
@@ -354,7 +313,8 @@ rpc::Task<Response> list_locks(Exchange& exchange) {
   call.setPrefix(to_data(arguments.bytes("prefix").value_or("")));
   call.setCursor(to_data(read_cursor(arguments)));
   return plain_call(exchange, call, [&exchange](auto reply, JsonWriter& json) {
-    json.objects(is_election(exchange) ? "elections" : "locks", reply.getLocks(), write_lock);
+    json.objects(is_election(exchange) ? "elections" : "locks",
+                 decode_all(reply.getLocks(), to_lock_info), write_lock);
     write_cursor(json, reply.getMore() ? view(reply.getCursor()) : "");
     return at_revision(json, reply.getHeader().getRevision());
   });
@@ -370,7 +330,7 @@ rpc::Task<Response> get_lock(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
   JsonWriter json;
-  if (!reply.hasFailure()) write_lock(json.object(), reply.getInfo());
+  if (!reply.hasFailure()) write_lock(json.object(), to_lock_info(reply.getInfo()));
   Response response = reply.hasFailure() ? Response(reply.getFailure()) : Response(json);
   if (response.status == 200 || response.status == 404) {
     response.add_revision(reply.getHeader().getRevision());

@@ -1,8 +1,7 @@
 // Members, their status, leadership, and the events of the cluster.
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <array>
+#include <optional>
 #include <utility>
 
 #include "raft/base/ascii.h"
@@ -21,7 +20,6 @@ namespace {
 constexpr std::uint32_t kOptionalProgressDeadlineMs = 1000;
 
 using MemberList = capnp::Response<schema::Cluster::MembersResults>;
-using ProgressReply = capnp::Response<schema::Membership::ProgressResults>;
 using ChangeCall =
     capnp::Request<schema::Membership::ChangeParams, schema::Membership::ChangeResults>;
 
@@ -47,62 +45,23 @@ Result<schema::MemberInfo::Reader> find_member(const Result<MemberList>& list,
 }
 
 // Null if `wanted` is false, or if it is unset and no leader answers.
-rpc::Task<Result<std::optional<ProgressReply>>> fetch_progress(const Exchange& exchange,
-                                                               const MemberList& list,
-                                                               std::optional<bool> wanted) {
-  std::optional<ProgressReply> progress;
+rpc::Task<Result<std::optional<MembersProgress>>> fetch_progress(const Exchange& exchange,
+                                                                 const MemberList& list,
+                                                                 std::optional<bool> wanted) {
+  std::optional<MembersProgress> progress;
   if (!wanted.value_or(list.getLeader() != 0)) co_return std::move(progress);
   auto call = exchange.services().getMembership().progressRequest();
   call.setDeadlineMs(wanted || exchange.deadline_ms != 0 ? exchange.deadline_ms
                                                          : kOptionalProgressDeadlineMs);
   auto reply = co_await call.send();
   if (reply.hasFailure() && wanted) co_return decode(reply.getFailure());
-  if (!reply.hasFailure()) progress.emplace(kj::mv(reply));
+  if (!reply.hasFailure()) progress = to_members_progress(reply);
   co_return std::move(progress);
 }
 
-// The name of an enumerant. A newer member may send an unknown one.
-template <class Enum, std::size_t kSize>
-const char* name_of(Enum value, const std::array<const char*, kSize>& names) {
-  return static_cast<std::size_t>(value) < kSize ? names[static_cast<std::size_t>(value)]
-                                                 : "unknown";
-}
-
-void write_member(JsonWriter& json, schema::MemberInfo::Reader member, std::uint64_t leader,
-                  const std::optional<ProgressReply>& progress) {
-  json.text("name", view(member.getName())).id("id", member.getId());
-  json.text("role", member.getLearner()        ? "learner"
-                    : member.getId() == leader ? "leader"
-                                               : "voter");
-  json.text("peer", view(member.getPeerAddress()));
-  json.text("endpoint", view(member.getClientAddress()));
-  const auto write_outage = [&json](auto of) {
-    if (!of.hasDown()) return;
-    json.optional_time("down_since", of.getDown().getSinceMs());
-    json.text("down_reason", view(of.getDown().getReason()));
-  };
-  if (!progress) return write_outage(member);
-  const std::uint64_t last = progress->getLastIndex();
-  for (const auto each : progress->getMembers()) {
-    if (each.getId() != member.getId()) continue;
-    json.boolean("active", each.getRecentlyActive());
-    json.text("replication",
-              name_of(each.getReplication(), std::array{"probe", "replicate", "snapshot"}));
-    json.number("match_index", each.getMatchIndex());
-    // A leader knows nothing of the log of a member that has never answered it.
-    if (each.getRecentlyActive() || each.getMatchIndex() != 0) {
-      json.number("behind", last - std::min(last, each.getMatchIndex()));
-    }
-    write_outage(each);
-    json.boolean("caught_up", each.getCaughtUp());
-    json.boolean("draining", each.getDraining());
-    if (each.getObstacle().size() > 0) json.text("obstacle", view(each.getObstacle()));
-  }
-}
-
 // A leader that has just been confirmed by a majority is more current than this member's view.
-std::uint64_t leader_of(const MemberList& list, const std::optional<ProgressReply>& progress) {
-  return progress ? progress->getHeader().getMemberId() : list.getLeader();
+MemberId leader_of(const MemberList& list, const std::optional<MembersProgress>& progress) {
+  return progress ? progress->header.member : MemberId(list.getLeader());
 }
 
 rpc::Task<Response> send_change(Exchange& exchange, ChangeCall& call, std::string_view done,
@@ -139,14 +98,6 @@ Response leader_response(const MemberList& list, std::uint64_t leader, std::uint
   return json.object().text("name", name).id("id", leader).number("term", term);
 }
 
-void write_quota(JsonWriter& json, schema::QuotaStatus::Reader quota) {
-  const std::string_view prefix = view(quota.getPrefix());
-  json.text("setting", view(quota.getName()));
-  prefix.empty() ? json.null("prefix") : json.bytes("prefix", prefix);
-  json.number("limit", quota.getLimit()).number("used", quota.getUsed());
-  json.number("refused", quota.getRefused());
-}
-
 constexpr std::uint64_t kEventsLimitMax = 1000;
 
 void write_load(JsonWriter& json, schema::MemberLoad::Reader load) {
@@ -167,32 +118,10 @@ enum class Load { kOmitted, kIncluded };
 
 Response status_response(schema::Header::Reader header, schema::MemberStatus::Reader status,
                          Load load = Load::kOmitted) {
-  constexpr std::array kRoles = {"follower", "precandidate", "candidate", "leader", "learner"};
-  const auto info = status.getInfo();
   JsonWriter json;
-  json.object().text("name", view(info.getName())).id("id", info.getId());
-  json.id("cluster", header.getClusterId()).number("epoch", header.getEpoch());
-  json.text("role", name_of(status.getRole(), kRoles)).number("term", status.getTerm());
-  json.optional_id("leader", status.getLeader());
-  json.number("commit_index", status.getCommitIndex());
-  json.number("applied_index", status.getAppliedIndex());
-  json.number("last_index", status.getLastIndex()).number("revision", status.getRevision());
-  json.number("compact_revision", status.getCompactRevision());
-  json.text("version", view(status.getVersion()));
-  json.number("feature_level", std::uint64_t{status.getLevel()});
-  json.number("feature_level_known", std::uint64_t{status.getLevelKnown()});
-  json.optional_text("oldest_version", view(status.getOldestVersion()));
-  json.text("endpoint", view(info.getClientAddress())).text("peer", view(info.getPeerAddress()));
-  json.number("uptime_ms", status.getUptimeMs()).number("log_bytes", status.getLogBytes());
-  json.number("state_bytes", status.getStateBytes()).number("leases", status.getLeases());
-  json.number("watches", status.getWatches()).number("connections", status.getConnections());
-  json.number("loop_stall_max_us", status.getLoopStallMaxUs());
-  json.number("disk_free_bytes", status.getDiskFreeBytes());
-  json.number("disk_reserve_bytes", status.getDiskReserveBytes());
-  json.boolean("draining", status.getDraining());
+  write_status(json.object(), to_member_status(header, status), Unset::kNull);
   if (load == Load::kIncluded && status.hasLoad()) write_load(json, status.getLoad());
-  json.objects("quotas", status.getQuotas(), write_quota);
-  return json.texts("warnings", to_strings(status.getWarnings()));
+  return json;
 }
 
 rpc::Task<Response> list_members(Exchange& exchange) {
@@ -203,15 +132,15 @@ rpc::Task<Response> list_members(Exchange& exchange) {
   if (!progress) co_return progress.error();
 
   const auto header = list->getHeader();
-  const std::uint64_t leader = leader_of(*list, *progress);
+  const MemberId leader = leader_of(*list, *progress);
   JsonWriter json;
   json.object().id("cluster", header.getClusterId()).id("member", header.getMemberId());
   // Beyond a quota on connections too, a client should prefer any other member.
   json.boolean("draining", header.getDraining() || exchange.is_beyond_quota);
-  if (*progress && (*progress)->hasNoRoom()) json.text("no_room", view((*progress)->getNoRoom()));
-  json.optional_id("leader", leader).number("term", header.getTerm()).array("members");
+  if (*progress && !(*progress)->no_room.empty()) json.text("no_room", (*progress)->no_room);
+  json.optional_id("leader", leader.value()).number("term", header.getTerm()).array("members");
   for (const auto member : list->getMembers()) {
-    write_member(json.object(), member, leader, *progress);
+    write_member(json.object(), to_member_info(member), leader, *progress ? &**progress : nullptr);
     json.end_object();
   }
   co_return json.end_array();
@@ -225,7 +154,8 @@ rpc::Task<Response> get_member(Exchange& exchange) {
   const auto progress = co_await fetch_progress(exchange, *list, wanted);
   if (!progress) co_return progress.error();
   JsonWriter json;
-  write_member(json.object(), *member, leader_of(*list, *progress), *progress);
+  write_member(json.object(), to_member_info(*member), leader_of(*list, *progress),
+               *progress ? &**progress : nullptr);
   co_return json;
 }
 

@@ -350,18 +350,6 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
   co_return response;
 }
 
-void write_version(JsonWriter& json, schema::KeyVersion::Reader version) {
-  json.number("revision", version.getRevision());
-  json.optional_time("time", version.getTimeMs())
-      .optional_text("author", view(version.getAuthor()));
-  json.boolean("deleted", version.getDeleted());
-  if (!version.getDeleted()) {
-    json.bytes("value", view(version.getValue()));
-    json.number("create_revision", version.getCreateRevision());
-    json.number("version", version.getVersion()).id("lease", version.getLease());
-  }
-}
-
 void read_list_query(Exchange& exchange, schema::ListQuery::Builder query) {
   Arguments& arguments = *exchange.arguments;
   query.setPrefix(to_data(read_subject(exchange, "key")));
@@ -378,19 +366,6 @@ void read_list_query(Exchange& exchange, schema::ListQuery::Builder query) {
   query.setRevision(arguments.positive("revision").value_or(0));
 }
 
-void write_list_entry(JsonWriter& json, schema::ListEntry::Reader entry) {
-  json.bytes("key", view(entry.getName())).boolean("prefix", entry.getSubtree());
-  json.number("keys", entry.getKeys()).number("bytes", entry.getBytes());
-  if (!entry.getSubtree()) {
-    const auto key = entry.getKey();
-    json.number("size", entry.getBytes() - entry.getName().size());
-    json.number("create_revision", key.getCreateRevision())
-        .number("mod_revision", key.getRevision());
-    json.number("version", key.getVersion()).id("lease", key.getLease());
-    json.optional_time("time", key.getTimeMs()).optional_text("author", view(key.getAuthor()));
-  }
-}
-
 rpc::Task<Response> get_keys(Exchange& exchange) {
   return is_watch(exchange) ? watch_keys(exchange) : read_keys(exchange);
 }
@@ -402,7 +377,7 @@ rpc::Task<Response> list_keys(Exchange& exchange) {
     json.number("revision", reply.getRevision());
     json.number("keys", reply.getKeys()).number("bytes", reply.getBytes());
     write_cursor(json, view(reply.getCursor()));
-    json.objects("items", reply.getEntries(), write_list_entry);
+    json.objects("items", decode_all(reply.getEntries(), to_list_entry), write_list_entry);
     return at_revision(json, reply.getRevision());
   });
 }
@@ -414,7 +389,7 @@ rpc::Task<Response> get_history(Exchange& exchange) {
   call.setLimit(read_limit(arguments));
   call.setCursor(to_data(read_cursor(arguments)));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
-    json.objects("versions", reply.getVersions(), write_version);
+    json.objects("versions", decode_all(reply.getVersions(), to_key_version), write_key_version);
     json.number("compact_revision", reply.getCompactRevision());
     write_cursor(json, view(reply.getCursor()));
     return at_revision(json, reply.getHeader().getRevision());

@@ -15,10 +15,6 @@ std::vector<std::string_view> right_names() {
   return {"read", "write", "lock", "admin", "backup"};
 }
 
-bool has_range(schema::Right right) {
-  return right != schema::Right::ADMIN && right != schema::Right::BACKUP;
-}
-
 void write_login(JsonWriter& json, schema::Login::Reader login) {
   json.boolean("enabled", login.getEnabled()).optional_text("user", view(login.getUser()));
   json.boolean("admin", login.getAdmin()).number("ttl_ms", login.getTtlMs());
@@ -67,23 +63,6 @@ rpc::Task<Response> auth_change(Exchange& exchange) {
   return change_auth(exchange, kDescribe);
 }
 
-void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
-  const auto names = right_names();
-  const auto right = static_cast<std::size_t>(rule.getRight());
-  json.text("right", right < names.size() ? names[right] : "unknown");
-  json.boolean("deny", rule.getDeny());
-  if (has_range(rule.getRight())) {
-    const auto range = rule.getRange();
-    json.bytes(range.isSingle() || range.isPrefix() ? "key" : "from", view(range.getBegin()));
-    if (range.isPrefix()) json.boolean("prefix", true);
-    if (range.isEnd()) json.bytes("end", view(range.getEnd()));
-  }
-}
-
-void write_role(JsonWriter& json, schema::RoleInfo::Reader role) {
-  json.text("name", view(role.getName())).objects("rules", role.getRules(), write_rule);
-}
-
 rpc::Task<Response> create_login(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   const std::string user = required_text(arguments, "user");
@@ -126,7 +105,7 @@ rpc::Task<Response> get_auth(Exchange& exchange) {
   call.setWithRoles(true);
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
     write_login(json, reply.getLogin());
-    json.objects("roles", reply.getRoles(), write_role);
+    json.objects("roles", decode_all(reply.getRoles(), to_role_info), write_role);
   });
 }
 
@@ -185,9 +164,9 @@ rpc::Task<Response> list_roles(Exchange& exchange) {
   auto call = exchange.services().getAuth().rolesRequest();
   call.setAfter(to_text(read_cursor(*exchange.arguments)));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
-    const auto roles = reply.getRoles();
+    const auto roles = decode_all(reply.getRoles(), to_role_info);
     json.objects("roles", roles, write_role);
-    write_cursor(json, reply.getMore() ? view(roles[roles.size() - 1].getName()) : "");
+    write_cursor(json, reply.getMore() && !roles.empty() ? roles.back().name : "");
   });
 }
 
@@ -208,7 +187,7 @@ void change_rule(Exchange& exchange, schema::AuthChange::Builder change) {
   arguments.require("right");
   rule.setRight(static_cast<schema::Right>(arguments.choice("right", right_names()).value_or(0)));
   if (sets) rule.setDeny(arguments.flag("deny"));
-  if (!has_range(rule.getRight())) return;
+  if (!has_range(static_cast<AccessRight>(rule.getRight()))) return;
   // A forgotten key must not turn a rule for a prefix into one for everything.
   if (!arguments.has("from") && !arguments.has("end")) arguments.require("key");
   read_range(arguments, arguments.bytes("key").value_or("")).write_to(rule.initRange());

@@ -80,9 +80,11 @@ class Upgrade : public testing::TestWithParam<const char*> {
     // defaults.
     const std::regex of_locks(
         R"re("since":"[^"]*",|"permits":1,|,"delayed":\[\]|,"stopping":false|)re"
+        R"re(,"user":null|,"revision":[0-9]+|)re"
         R"re(,"mode":"\w+","take":1,"name_count":1,"delay_ms":0)re");
     EXPECT_EQ(std::regex_replace(ask({"lock", "--list"}), of_locks, ""), written_.answer("locks"));
-    const std::regex of_leases(R"re("remaining_ms":[0-9]*,|,"owner":null|,"waiting":\[.*?\])re");
+    const std::regex of_leases(R"re("remaining_ms":[0-9]*,|,"owner":null|)re"
+                               R"re(,"granted":("[^"]*"|null)|,"waiting":\[.*?\])re");
     EXPECT_EQ(std::regex_replace(ask({"lease", "list"}), of_leases, ""), written_.answer("leases"));
   }
 

@@ -396,6 +396,17 @@ TEST_F(DefaultHub, CapabilitiesMayOutliveTheHub) {
   EXPECT_EQ(response.getFailure().getCode(), static_cast<int>(ErrorCode::kShuttingDown));
 }
 
+TEST_F(DefaultHub, WatchThatWaitsForItsRevision_DoesNotKeepTheHub) {
+  auto request = h.hub->service().watchRequest();
+  request.initRequest().initRanges(1)[0].setToEnd();
+  request.getRequest().setFromRevision(5);
+  KJ_IF_MAYBE (sink, h.watch({.intervals = {single("a")}}).sink_capability) request.setSink(*sink);
+  auto response = request.send();
+  ASSERT_FALSE(response.poll(h.scope));
+  h.hub.reset();
+  EXPECT_TRUE(response.poll(h.scope));
+}
+
 // Unwatched changes are not copied, and cost watches of other keys nothing.
 TEST_F(DefaultHub, UnwatchedChanges_UseNoMemory) {
   Client& c = h.watch({.intervals = {single("a"), from_to("m", "n")}});

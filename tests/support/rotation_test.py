@@ -90,7 +90,7 @@ class Due(unittest.TestCase):
     def test_one_subject_always_has_its_part(self):
         for path, part in [("client/go/client.go", "programs+benchmarks"), ("raft/transport/link.cc", "asan-server"),
                            ("service/packaging/postinst", "packages+containers"),
-                           ("service/packaging/wheels", "portable")]:
+                           ("service/packaging/wheels", "portable"), ("tests/package/debian13", "debian13")]:
             self.assertTrue((ROOT / path).exists() and part in self.rotation, path)
             self.assertEqual({name for name, _ in self.turns("raft/core/log.cc", path)}, {part})
 

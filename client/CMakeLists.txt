@@ -1,4 +1,4 @@
 add_subdirectory(lib)
 add_subdirectory(coordctl)
 add_subdirectory(examples)
-coord_optimize_little(coordctl coordctl_child elected_service locked_worker sharded_worker)
+coord_optimize_little(coordctl coordctl_child coordctl_rights bulk_load elected_service locked_worker sharded_worker)

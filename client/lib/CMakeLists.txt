@@ -6,16 +6,12 @@ coord_library(coord SOURCES
   routing/convert.cc
   core.cc
   routing/directory.cc
-  routing/directory_logins.cc
   engine.cc
   handles.cc
   holds/implied_guards.cc
   live_watch.cc
   locks.cc
-  loops/group.cc
   loops/view.cc
-  loops/work.cc
-  loops/worker.cc
   perform/keys.cc
   perform/locks.cc
   pipeline.cc
@@ -28,9 +24,13 @@ coord_library(coord SOURCES
   writes.cc
   COLD
   holds/deadline_watchdog.cc
+  loops/group.cc
+  loops/work.cc
+  loops/worker.cc
   routing/directory_cluster_check.cc
   routing/directory_discovery.cc
   routing/directory_login_file.cc
+  routing/directory_logins.cc
   routing/directory_redial.cc
   routing/directory_spares.cc
   routing/directory_stay.cc

@@ -49,6 +49,11 @@ class BusyPoll {
     ++events_;
     if (now - std::exchange(last_events_[index], now) >= kRare) ++rare_events_;
   }
+  // The same for an event that nobody waits for, such as an I/O thread's report of sent output.
+  void note_rare_event() {
+    ++events_;
+    ++rare_events_;
+  }
   // Records the duration of a wait, polling and sleeping combined.
   void note_wait(Duration time) {
     waited_ += time;

@@ -225,10 +225,11 @@ bool Loop::Impl::end_turn() {
   }
   dirty_.clear();
   // Output that has left with other output needs no timer.
-  while (!lingering_.empty() && lingering_.back()->unsent_bytes() == 0) {
+  while (!lingering_.empty() && lingering_.back()->queued_bytes() == 0) {
     lingering_.back()->flush_overdue();
     lingering_.pop_back();
   }
+  if (after_output) after_output();
   return kj_loop_->isRunnable();
 }
 

@@ -11,6 +11,7 @@
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -103,6 +104,8 @@ class Loop::Impl final : public kj::EventPort {
   Stats take_stats();
   const DurationHistogram& turn_durations() const { return turn_durations_; }
 
+  // Runs when the streams have written, last in a turn. For the queues between threads.
+  std::function<void()> after_output;
   BusyPoll busy_poll;
   BlockPool read_blocks{kStreamReadBuffer, 4};
   BlockPool write_blocks{16 * limits::kKiB, 256};

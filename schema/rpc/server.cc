@@ -50,6 +50,16 @@ const Remote& Server::Peer::remote() const {
   return state_->remote;
 }
 
+namespace {
+
+Task<void> time_out(kj::Timer& timer, Duration timeout, kj::AsyncIoStream& stream) {
+  co_await timer.afterDelay(to_kj(timeout));
+  const auto* ours = dynamic_cast<Stream*>(&stream);
+  while (ours != nullptr && ours->is_input_late()) co_await tick(timer, 1 * kj::SECONDS);
+}
+
+}  // namespace
+
 Server::Server(kj::Timer& timer, Bootstrap bootstrap, ServerOptions options)
     : timer_(timer),
       bootstrap_(std::move(bootstrap)),
@@ -84,9 +94,9 @@ Task<void> Server::serve(Arrival arrival, Bootstrap bootstrap) {
   auto over = connection->on_disconnect().exclusiveJoin(kj::mv(drop.promise)).fork();
   if (options_.handshake_timeout > Duration::zero()) {
     bool in_time = true;
-    const auto timeout = to_kj(options_.handshake_timeout);
+    auto late = time_out(timer_, options_.handshake_timeout, connection->stream()).promise();
     co_await handshake_done.promise.exclusiveJoin(over.addBranch())
-        .exclusiveJoin(timer_.afterDelay(timeout).then([&in_time] { in_time = false; }));
+        .exclusiveJoin(late.then([&in_time] { in_time = false; }));
     if (!in_time) co_return;
   }
   co_await over.addBranch();

@@ -6,6 +6,7 @@
 #include <array>
 #include <utility>
 
+#include "schema/rpc/threads/io_threads.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/tree/hub.h"
@@ -29,7 +30,9 @@ auto member_names(const Context& api) {
   return [&api](MemberId id) { return api.name_of(id); };
 }
 
-LeaderCause cause_of(Ailment ailment) {
+LeaderCause cause_of(const FitnessMonitor& fitness) {
+  const Ailment ailment = fitness.ailment();
+  if (ailment == Ailment::kStall && fitness.has_stalled_thread()) return LeaderCause::kPause;
   constexpr std::array kCauses = {LeaderCause::kUnknown,     LeaderCause::kSlowDisk,
                                   LeaderCause::kCertificate, LeaderCause::kFullDisk,
                                   LeaderCause::kUnreachable, LeaderCause::kDisk,
@@ -45,11 +48,12 @@ void follow_fitness(Context& api) {
     api.deps.process.inform("this member is fit again");
     api.events.announce({.kind = event_kind::kFit, .member = name, .text = name + " is fit again"});
   } else {
-    api.deps.process.warn("this member is unfit to lead: " + describe(ailment));
+    const std::string why = api.fitness.describe(ailment);
+    api.deps.process.warn("this member is unfit to lead: " + why);
     api.events.announce({.kind = event_kind::kUnfit,
                          .member = name,
-                         .cause = to_string(cause_of(ailment)),
-                         .text = name + " is unfit to lead: " + describe(ailment),
+                         .cause = to_string(cause_of(api.fitness)),
+                         .text = name + " is unfit to lead: " + why,
                          .warning = true});
   }
   api.drain.set_unfit(api.fitness.is_unfit());
@@ -73,6 +77,14 @@ void notify_upkeep(Context& api, const raft::Fact& fact) {
 }
 
 // These run inside the constructor. Only their callbacks may use the components that come later.
+
+LeaseKeeperOptions for_leases(Context& api) {
+  LeaseKeeperOptions options{.has_room = [&api] { return api.finisher.has_room(); }};
+  if (rpc::IoThreads* threads = api.deps.threads) {
+    options.await_input = [threads] { return threads->await_input().promise(); };
+  }
+  return options;
+}
 
 LeaderTracker::Dependencies for_leader(const ApiDependencies& deps) {
   return {.node = deps.node,
@@ -133,9 +145,10 @@ FitnessMonitor::Dependencies for_fitness(Context& api) {
           .clock = api.deps.clock,
           .encode_condition = [&api](auto condition) { encode_condition(api, condition); },
           .changed = [&api] { follow_fitness(api); },
-          .giving_way = [&api] { api.leader_changes.hands_over(cause_of(api.fitness.ailment())); },
+          .giving_way = [&api] { api.leader_changes.hands_over(cause_of(api.fitness)); },
           .commits_changed = [&api](const Status& status) { report_commits(api, status); },
-          .election_timeout = api.options.election_timeout};
+          .election_timeout = api.options.election_timeout,
+          .threads = api.deps.threads};
 }
 
 }  // namespace
@@ -143,8 +156,7 @@ FitnessMonitor::Dependencies for_fitness(Context& api) {
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
     : options(std::move(options_in)),
       deps(std::move(deps_in)),
-      leases(lease_source, deps.applier, deps.clock.timer,
-             {.has_room = [this] { return finisher.has_room(); }}),
+      leases(lease_source, deps.applier, deps.clock.timer, for_leases(*this)),
       watches(
           watch_source, deps.clock.timer, [this](schema::Header::Builder header) { fill(header); },
           [this](Duration timeout) { return read_index(timeout).promise(); },

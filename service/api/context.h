@@ -51,6 +51,10 @@
 #include "service/upkeep/lost_holds.h"
 #include "service/watch/watch_hub.h"
 
+namespace coord::rpc {
+class IoThreads;
+}
+
 namespace coord::service {
 
 class CertificateLogins;
@@ -100,6 +104,7 @@ struct ApiDependencies {
   std::function<std::uint64_t()> random;
   // Corrects `clock`, unless it is null.
   PeerClocks* peer_clocks = nullptr;
+  rpc::IoThreads* threads = nullptr;  // null: the loop owns all sockets
 };
 
 // Loop thread. Must outlive every capability that refers to it.

@@ -73,6 +73,10 @@ kj::Promise<void> Connection::await_input(std::optional<kj::TimePoint> deadline)
   return arrived_.wait();
 }
 
+bool Connection::is_input_late() const {
+  return socket_ != nullptr && socket_->is_input_late();
+}
+
 bool Connection::is_input_paused() const {
   return !input_wanted_ && input().size() >= kReadAheadBytes;
 }
@@ -123,9 +127,8 @@ rpc::Task<void> Connection::close() {
 }
 
 void Connection::check_deadlines() {
-  const kj::TimePoint now = timer_.now();
-  if (input_deadline_ && now >= *input_deadline_) arrived_.notify();
-  if (write_deadline_ && now >= *write_deadline_) aborted_.notify();
+  if (input_deadline_ && has_missed(*input_deadline_)) arrived_.notify();
+  if (write_deadline_ && has_missed(*write_deadline_)) aborted_.notify();
 }
 
 rpc::Task<void> Connection::receive() {

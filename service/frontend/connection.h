@@ -72,6 +72,12 @@ class Connection final {
   void consume(std::size_t bytes);
   // Resolves when there is more input, the input has ended, or the deadline has passed.
   kj::Promise<void> await_input(std::optional<kj::TimePoint> deadline = std::nullopt);
+  // Whether a stall of this member may be hiding input, or has just delayed it.
+  bool is_input_late() const;
+  // Whether the client has missed that deadline through its own fault.
+  bool has_missed(kj::TimePoint deadline) const {
+    return timer_.now() >= deadline && !is_input_late();
+  }
   bool input_ended() const { return input_ended_; }
   // Whether reading waits until input is consumed. Meanwhile, its end goes unnoticed.
   bool is_input_paused() const;

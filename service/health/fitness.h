@@ -30,8 +30,9 @@ struct Vitals {
   enum class Room : std::uint8_t { kNone, kLittle, kAmple };
 
   std::vector<MemberId> unreached = {};  // the voters that it has no working connection to
-  // For how long its log or its state has kept entries waiting. The member that judges itself takes
-  // its present value and the others' recent peaks, so a hiccup that all share is no ailment.
+  // For how long its log or its state has kept entries waiting, or an I/O thread its clients. The
+  // member that judges itself takes its present value and the others' recent peaks, so a hiccup
+  // that all share is no ailment.
   Duration stall{0};
   Duration log_write{0};  // the duration of the latest; zero if there is no recent one
   Room room = Room::kAmple;

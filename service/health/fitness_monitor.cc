@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "schema/rpc/threads/io_threads.h"
+
 namespace coord::service {
 
 namespace {
@@ -69,7 +71,10 @@ rpc::Task<void> FitnessMonitor::run() {
     deps_.peers.poll();
     deps_.leader.poll();
     // After the longest election timeout, the other members serve without this one.
-    const bool is_stuck = is_unfit() && stall() >= 2 * unit_ && !deps_.leader.is_local();
+    const bool is_left = is_unfit() && stall() >= 2 * unit_ && !deps_.leader.is_local();
+    // Only a leader's fence keeps those clients' leases. No request to leave could reach them.
+    if (is_left && has_stalled_thread_) deps_.threads->abandon_stalled();
+    const bool is_stuck = is_left && !has_stalled_thread_;
     if (is_stuck) deps_.applier.give_up(describe(Ailment::kStall));
     if (is_stuck || deps_.leader.is_out_of_reach()) {
       deps_.barrier.give_up(is_stuck ? describe(Ailment::kStall)
@@ -116,7 +121,16 @@ void FitnessMonitor::measure(const raft::CoreStatus& core) {
   }
   // Under a flood of writes, a healthy state pauses for the end of each checkpoint.
   const Duration state = now - applying_stopped_at_.value_or(now) - unit_;
-  remember(stalls_, std::max(state, writing), kRoundsOfPeak);
+  const Duration disk = std::max(state, writing);
+  const Duration thread = deps_.threads != nullptr ? deps_.threads->stall() : Duration(0);
+  remember(stalls_, std::max(disk, thread), kRoundsOfPeak);
+  if (stall() >= unit_) has_stalled_thread_ = disk < unit_;
+}
+
+std::string FitnessMonitor::describe(Ailment ailment) const {
+  if (ailment == Ailment::kStall && has_stalled_thread_)
+    return "one of its I/O threads has stalled";
+  return service::describe(ailment);
 }
 
 void FitnessMonitor::watch_commits(const raft::CoreStatus& core) {
@@ -178,9 +192,10 @@ Verdict FitnessMonitor::examine(const raft::CoreStatus& core) const {
 }
 
 void FitnessMonitor::weigh(Ailment found) {
-  // A stall that is too short to act on counts as slowness.
-  if (idle_rounds_ == 0 && !is_unfit())
-    remember(were_slow_, found == Ailment::kSlowLog || found == Ailment::kStall, kRoundsOfWork);
+  // A stall of the disk that is too short to act on counts as slowness.
+  const bool is_slow =
+      found == Ailment::kSlowLog || (found == Ailment::kStall && !has_stalled_thread_);
+  if (idle_rounds_ == 0 && !is_unfit()) remember(were_slow_, is_slow, kRoundsOfWork);
   // Or a quiet cluster would take minutes to see that a disk has recovered.
   if (ailment_ == Ailment::kSlowLog &&
       std::find(were_slow_.rbegin(), were_slow_.rend(), true) - were_slow_.rbegin() >=

@@ -8,6 +8,7 @@
 #include <deque>
 #include <functional>
 #include <optional>
+#include <string>
 
 #include "raft/node/node.h"
 #include "schema/peer.capnp.h"
@@ -19,6 +20,10 @@
 #include "service/replica/clock.h"
 #include "service/replica/leader_tracker.h"
 #include "service/replica/read_barrier.h"
+
+namespace coord::rpc {
+class IoThreads;
+}
 
 namespace coord::service {
 
@@ -41,6 +46,7 @@ class FitnessMonitor final {
     // Called when nothing commits under this leader, and with success when that has ended.
     std::function<void(const Status&)> commits_changed;
     Duration election_timeout;
+    rpc::IoThreads* threads;  // null: there are none
   };
 
   explicit FitnessMonitor(Dependencies dependencies);
@@ -48,6 +54,10 @@ class FitnessMonitor final {
   void on_fact(const raft::Fact& fact);
 
   Ailment ailment() const { return ailment_; }
+  // Whether the last stall was that of an I/O thread, and not of the disk.
+  bool has_stalled_thread() const { return has_stalled_thread_; }
+  // As the free function, but names what has stalled.
+  std::string describe(Ailment ailment) const;
   // Whether this member's clients would be better off at any other.
   bool is_unfit() const { return ailment_ >= Ailment::kStall; }
   // Whether it must not take over for its priority: it is starved, or has lately had an ailment or
@@ -76,6 +86,7 @@ class FitnessMonitor final {
   std::deque<Duration> stalls_;  // one for each recent round
   std::deque<bool> were_late_;   // the same
   std::deque<bool> were_slow_;   // one for each recent round in which the log wrote
+  bool has_stalled_thread_ = false;
   Duration log_write_{0};
   int idle_rounds_ = 0;  // of the log, in a row
   Index durable_;        // these two at the last round

@@ -54,7 +54,7 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
   while (size == 0 && connection.input().size() <= kHeadBytesMax) {
     const std::size_t searched = connection.input().size();
     if (connection.input_ended()) co_return bad_request("the request ends within its headers");
-    if (timer().now() >= deadline) co_return too_slow("headers");
+    if (connection.has_missed(deadline)) co_return too_slow("headers");
     connection.request_memory().hold(searched);
     co_await connection.await_input(deadline);
     size = head_size(connection.input(), searched);
@@ -96,7 +96,7 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
     const kj::TimePoint deadline =
         std::min(timer().now(), start + earned * kj::SECONDS) + kReadTimeout;
     co_await connection.await_input(deadline);
-    if (timer().now() >= deadline) co_return too_slow("body");
+    if (connection.has_missed(deadline)) co_return too_slow("body");
   }
   turn_ = sender_.finish();
   connection.request_memory().hold(head_bytes_ + body.size(), kMember);

@@ -95,7 +95,7 @@ class Server::Impl {
     for (bool first = true;; first = false) {
       const kj::TimePoint deadline = timer().now() + (first ? kFirstRequestTimeout : kIdleTimeout);
       while (!request_begun(connection)) {
-        if (connection.input_ended() || timer().now() >= deadline) co_return;
+        if (connection.input_ended() || connection.has_missed(deadline)) co_return;
         pipelined = 0;
         co_await connection.await_input(deadline);
       }

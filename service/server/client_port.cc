@@ -12,6 +12,7 @@
 #include "schema/identity.h"
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/threads/io_threads.h"
 #include "service/etcd/grpc/server.h"
 #include "service/membership/peer_health.h"
 #include "service/zookeeper/server.h"
@@ -99,7 +100,8 @@ ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberT
       clients_(timer,
                {.connections_max = limits.clients,
                 .tls = tls.for_client_port(),
-                .needs_more = needs_more},
+                .needs_more = needs_more,
+                .unclosed = [this] { return threads_ != nullptr ? threads_->unclosed() : 0; }},
                [this](rpc::Arrival arrival) { return serve(std::move(arrival)).promise(); }),
       monitoring_(timer, {.connections_max = limits.monitoring, .tls = tls.for_monitoring_port()},
                   [this](rpc::Arrival arrival) { return serve_monitoring(std::move(arrival)); }) {}
@@ -155,12 +157,16 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
            (arrival.start.size() >= candidate.start_bytes && candidate.matches(arrival.start));
   });
   const std::uint64_t encrypted = arrival.remote.encrypted ? 1 : 0;
+  const bool moves = threads_ != nullptr && stats_.kept_connections >= kept_max_;
+  const std::uint64_t kept = moves && threads_->take(*arrival.stream) ? 0 : 1;
   std::uint64_t& connections = stats_.by_protocol[protocol->name];
   ++connections;
   stats_.encrypted_connections += encrypted;
+  stats_.kept_connections += kept;
   KJ_DEFER({
     --connections;
     stats_.encrypted_connections -= encrypted;
+    stats_.kept_connections -= kept;
   });
   ClientPeer peer = describe(arrival.remote);
   peer.holder = memory_.add_connection(peer.address);

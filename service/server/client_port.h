@@ -20,6 +20,10 @@
 #include "service/settings/resource_limits.h"
 #include "service/tls/member_tls.h"
 
+namespace coord::rpc {
+class IoThreads;
+}
+
 namespace coord::service {
 
 namespace etcd {
@@ -47,6 +51,7 @@ class ClientPort final {
     // The open connections by protocol. Those that have not shown it yet are "unknown".
     std::map<std::string_view, std::uint64_t> by_protocol = {};
     std::uint64_t encrypted_connections = 0;  // of any protocol
+    std::uint64_t kept_connections = 0;       // of a known protocol, and not on an I/O thread
     rpc::Acceptor::Stats totals = {};
   };
 
@@ -65,6 +70,13 @@ class ClientPort final {
   void guard_exposed_ports() { guards_exposed_ports_ = true; }
   // Whether a port accepts clients that it refuses while access control is off.
   bool has_exposed_clients() const { return has_exposed_clients_; }
+
+  // Hands the sockets of clients over to `threads`, while the loop has `kept_max` others. The
+  // threads must outlive the port.
+  void use_threads(rpc::IoThreads& threads, std::size_t kept_max) {
+    threads_ = &threads;
+    kept_max_ = kept_max;
+  }
 
   // For the connections of ExtraPort::Use::kZooKeeper: see ClientPeer::default_user.
   void set_default_user(std::string user) { default_user_ = std::move(user); }
@@ -111,6 +123,8 @@ class ClientPort final {
   std::string default_user_;
   bool guards_exposed_ports_ = false;
   bool has_exposed_clients_ = false;
+  rpc::IoThreads* threads_ = nullptr;
+  std::size_t kept_max_ = 0;
   kj::Timer& timer_;
   MemberTls& tls_;
   http::Server& http_;

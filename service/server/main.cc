@@ -286,7 +286,10 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
   notify_supervisor();
   loop.run();
   const AfterShutdown next = after_shutdown(causes);
-  if (next.step == AfterShutdown::Step::kRestart) restart();
+  if (next.step == AfterShutdown::Step::kRestart) {
+    server->flush_threads();
+    restart();
+  }
   draining = kj::READY_NOW;
   server.reset();  // while a second signal is still handled
   if (next.step == AfterShutdown::Step::kExit) return next.exit_code;

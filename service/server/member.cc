@@ -32,6 +32,8 @@ namespace coord::service {
 namespace {
 
 constexpr milliseconds kPeriodicInterval{200};
+// So few clients cannot fill the loop, and crossing to a thread would only add to their latency.
+constexpr std::size_t kClientsKeptByDefault = 16;
 
 kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* what) {
   return listening.eagerlyEvaluate([what](kj::Exception&& error) {
@@ -59,7 +61,7 @@ CompactorOptions compactor_options(const ServerConfig& config) {
 
 }  // namespace
 
-MemberEnvironment real_environment(rpc::Loop& loop) {
+MemberEnvironment real_environment(rpc::Loop& loop, rpc::IoThreads* threads) {
   return {.network = loop.network(),
           .timer = loop.timer(),
           .now = [&loop] { return loop.now(); },
@@ -74,6 +76,7 @@ MemberEnvironment real_environment(rpc::Loop& loop) {
           .random = random_seed,
           .longest_turn = [&loop] { return Duration(loop.take_stats().longest_turn); },
           .turn_durations = [&loop] { return loop.turn_durations(); },
+          .threads = threads,
           .post = [&loop](std::function<void()> work) { loop.post(std::move(work)); },
           .die = [](const Error& error) { die(error); }};
 }
@@ -175,7 +178,8 @@ void Member::build_service() {
                                                                   .post = environment_.post,
                                                                   .run = environment_.run,
                                                                   .random = environment_.random,
-                                                                  .peer_clocks = &peer_clocks_});
+                                                                  .peer_clocks = &peer_clocks_,
+                                                                  .threads = environment_.threads});
   keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer,
                                        SliceTimer(environment_.boot_clock));
   observers_->attach(*api_, membership_, *keys_);
@@ -253,6 +257,9 @@ void Member::build_front_ends() {
   clients_ =
       std::make_unique<ClientPort>(environment_.timer, connection_limits_, *tls_, *http_, *etcd_,
                                    client_memory_, *port_endpoint_, zookeeper_.get());
+  if (environment_.threads != nullptr) {
+    clients_->use_threads(*environment_.threads, config_.io_threads ? 0 : kClientsKeptByDefault);
+  }
   clients_->set_default_user(config_.zookeeper_default_user);
   const Monitoring::Dependencies monitored{
       *state_,

@@ -70,6 +70,7 @@ struct MemberEnvironment {
   std::function<Duration()> longest_turn;
   // The durations of all loop turns so far; null: not measured.
   std::function<DurationHistogram()> turn_durations = {};
+  rpc::IoThreads* threads = nullptr;  // null: the loop owns all sockets
   Worker::Post post;
   // Runs background jobs in place of threads; null: use threads.
   Worker::Run run = {};
@@ -77,7 +78,7 @@ struct MemberEnvironment {
   std::function<void(const Error&)> die;
 };
 
-MemberEnvironment real_environment(rpc::Loop& loop);
+MemberEnvironment real_environment(rpc::Loop& loop, rpc::IoThreads* threads = nullptr);
 
 // The resources that a Member is constructed from. All steps that can fail happen before that.
 struct MemberParts : MemberStorage {

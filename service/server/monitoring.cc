@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "schema/identity.h"
+#include "schema/rpc/threads/io_threads.h"
 #include "service/api/admin/target_configuration.h"
 #include "service/api/users/certificate_logins.h"
 #include "service/auth/issuers.h"
@@ -212,6 +213,16 @@ void add_connections(Exposition& out, const ClientPort::Stats& port) {
               port.totals.tls_handshakes);
   out.counter("coord_tls_handshake_failures_total", "Failed TLS handshakes on the client port.",
               port.totals.tls_failures);
+}
+
+void add_threads(Exposition& out, const rpc::IoThreads& threads) {
+  for (const auto& thread : threads.all()) {
+    const metrics::Labels labels = {{"thread", thread->name()}};
+    out.counter("coord_io_thread_busy_seconds_total", "Processor time of an I/O thread.",
+                thread->busy(), labels);
+    out.gauge("coord_io_thread_connections", "Client connections that an I/O thread owns.",
+              thread->connections(), labels);
+  }
 }
 
 void add_http(Exposition& out, std::map<unsigned, std::uint64_t> responses) {
@@ -489,6 +500,7 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) {
     out.histogram("coord_event_loop_turn_duration_seconds",
                   "Time that the event loop worked between two waits.", deps_.turn_durations());
   }
+  if (api.deps.threads != nullptr) add_threads(out, *api.deps.threads);
   if (deps_.wants_etcd_metrics()) add_etcd_metrics(out, deps_);
   metrics::add_process_metrics(out);
   return out.text();
@@ -528,7 +540,7 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   // A long stall counts even if no other member is better off.
   const FitnessMonitor& fitness = deps_.api.fitness;
   if (fitness.is_unfit() || fitness.stall() >= deps_.api.options.leader_timeout) {
-    add("fit", describe(std::max(fitness.ailment(), Ailment::kStall)));
+    add("fit", fitness.describe(std::max(fitness.ailment(), Ailment::kStall)));
   }
   // If the peer certificates of all members expire together, the cluster still serves.
   const std::string expired = deps_.tls.expired(

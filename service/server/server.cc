@@ -12,6 +12,7 @@
 
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/sync.h"
+#include "schema/rpc/threads/io_threads.h"
 #include "service/auth/issuers.h"
 #include "service/auth/sasl/sasl.h"
 #include "service/directory/member_files.h"
@@ -49,8 +50,9 @@ class Server::Impl {
                       .eagerlyEvaluate(nullptr)),
         config_(config),
         loop_(dialer.loop),
-        member_(real_environment(loop_), config, data_, std::move(identity), std::move(parts),
-                std::move(ended)),
+        threads_(start_threads(loop_, config)),
+        member_(real_environment(loop_, threads_.get()), config, data_, std::move(identity),
+                std::move(parts), std::move(ended)),
         turn_end_(loop_.on_turn_end([this] { member_.end_turn(); })),
         rebuilding_(finish_rebuild(dialer, config_, data_)),
         watching_(watch_directory().promise().eagerlyEvaluate(nullptr)) {}
@@ -63,8 +65,19 @@ class Server::Impl {
   Impl(const Impl&) = delete;
 
   Member& member() { return member_; }
+  void flush_threads() {
+    if (threads_ == nullptr) return;
+    auto patience = loop_.timer().afterDelay(1 * kj::SECONDS);
+    threads_->await_input().promise().exclusiveJoin(kj::mv(patience)).wait(loop_.wait_scope());
+  }
 
  private:
+  static std::unique_ptr<rpc::IoThreads> start_threads(rpc::Loop& loop,
+                                                       const ServerConfig& config) {
+    const std::size_t count = config.io_threads_with(processors_allowed(), cgroup_processors());
+    return count == 0 ? nullptr : std::make_unique<rpc::IoThreads>(loop, count);
+  }
+
   // The anchors protect a directory that takes this one's place. But the member must not go on
   // acknowledging writes that its next start would not find.
   rpc::Task<void> watch_directory() {
@@ -99,6 +112,7 @@ class Server::Impl {
   kj::Promise<void> checking_;
   const ServerConfig config_;
   rpc::Loop& loop_;
+  const std::unique_ptr<rpc::IoThreads> threads_;  // they send the member's last output
   Member member_;
   rpc::Loop::HookHandle turn_end_;
   kj::Promise<void> rebuilding_;
@@ -507,6 +521,10 @@ Server::~Server() = default;
 
 kj::Promise<void> Server::drain() {
   return impl_->member().drain();
+}
+
+void Server::flush_threads() {
+  impl_->flush_threads();
 }
 
 void Server::shut_down() {

@@ -34,6 +34,9 @@ class Server {
   kj::Promise<void> drain();
   // Stops accepting requests and answers the pending ones.
   void shut_down();
+  // Runs the loop until the I/O threads have taken the last responses, for at most a second. The
+  // destructor needs no such call, but a restart skips it.
+  void flush_threads();
 
  private:
   class Impl;

@@ -470,6 +470,7 @@ Status derive_cluster_settings(const Values& values, ServerConfig& config) {
 
 Status derive_timing(const Values& values, ServerConfig& config) {
   if (values.has("busy-poll-us")) config.busy_poll = microseconds(values.number("busy-poll-us"));
+  if (values.has("io-threads")) config.io_threads = values.number("io-threads");
   if (config.election >= 5 * config.heartbeat) return {};
   return invalid("{}: election-ms ({}) must be at least 5 times heartbeat-ms ({})",
                  location_of(values, {"election-ms", "heartbeat-ms"}), config.election.count(),
@@ -647,6 +648,14 @@ Duration ServerConfig::busy_poll_with(double processors) const {
   constexpr double kProcessorsWanted = 2;
   if (busy_poll) return *busy_poll;
   return processors < kProcessorsWanted ? Duration(0) : rpc::BusyPoll::kUsual;
+}
+
+// For the same reason, a quota keeps one processor spare. Three threads can fill the main loop.
+std::size_t ServerConfig::io_threads_with(double processors, double quota) const {
+  constexpr double kThreadsMax = 4;
+  if (io_threads) return *io_threads;
+  return static_cast<std::size_t>(
+      std::clamp(std::min(processors, quota - 1) / 2, 0.0, kThreadsMax));
 }
 
 std::string ServerConfig::etcd_url(const std::string& client_address,

@@ -93,6 +93,8 @@ struct ServerConfig {
   std::uint32_t leader_priority = 0;  // see Succession
   // Unset: the default applies, see busy_poll_with().
   std::optional<microseconds> busy_poll;
+  // Likewise: see io_threads_with().
+  std::optional<std::size_t> io_threads;
   std::string log_level = "info";
   LogFormat log_format = LogFormat::kText;
   milliseconds slow_request{500};
@@ -134,6 +136,8 @@ struct ServerConfig {
 
   // The busy-poll time for rpc::Loop in a process that may use this many processors.
   Duration busy_poll_with(double processors) const;
+  // The number of I/O threads for such a process, whose cgroup has that quota of processors.
+  std::size_t io_threads_with(double processors, double quota) const;
 };
 
 // Fails with kInvalidArgument unless the first administrator, if there is one, can log in.

@@ -226,6 +226,12 @@ std::vector<Setting> table() {
                "to one processor; 0 disables it",
        .default_help = "400, or 0 if this process may use less than two processors",
        .max = 10'000});
+  add({.name = "io-threads",
+       .kind = Kind::kCount,
+       .help = "Threads for the sockets and TLS of clients; 0 leaves those to the main loop. If it "
+               "is not set, that loop keeps 16 clients",
+       .default_help = "half of the processors that this process may use, at most 4",
+       .max = 16});
 
   group = "Log";
   add({.name = "log-level",

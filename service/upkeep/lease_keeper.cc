@@ -160,6 +160,7 @@ class LeaseKeeper::Impl final {
       const Instant now = observe();
       LeaseDeadlines::Search search{.now = now, .later = now + kTick};
       if (!deadlines_.any_due(search) && !needs_clock_recorded(now)) continue;
+      if (options_.await_input) co_await options_.await_input();
       const auto recorded =
           co_await log_.commit(encode_compact(Revision(), log_.stamp()), commit_deadline());
       if (recorded.ok()) {

@@ -12,7 +12,8 @@
 //     applied yet.
 // The leader first commits a command with the clock, and only then expires what was due by it. So a
 // leader that has lost its quorum leaves no expiry in its log that would commit after the outage,
-// and the renewals that arrived during a stall are read first.
+// and the renewals that arrived during a stall are read first. Before that commit it waits for the
+// I/O threads, because one that has stalled hides its renewals while commits go on.
 //
 // A lease outlives its TTL by the batching delay (min(TTL/10, 100 ms)), three commits, the time for
 // which the clock stands still, the grace period after an outage or a change of leader
@@ -61,6 +62,8 @@ struct LeaseKeeperOptions {
   // On a nearly full disk, expire commands go one at a time, and one with many keys waits for this,
   // but no longer than `commit_timeout`.
   std::function<bool()> has_room = [] { return true; };
+  // As rpc::IoThreads::await_input(). Null without such threads.
+  std::function<kj::Promise<void>()> await_input = {};
 };
 
 // The keeper's view of the leases: the state, or a fake in tests.

@@ -84,10 +84,11 @@ rpc::Task<void> Conversation::run(Handshake asked) {
   info_.established_ms = shared_.endpoint.clock().wall_ms();
   info_.last_zxid = asked.last_zxid;
   const auto receiving = receive();
-  auto renewing = session_.keep_alive([this] {
+  const auto renewed = [this] {
     answer_pings();
     changed_.notify();
-  });
+  };
+  auto renewing = session_.keep_alive(renewed, [this] { return connection_.is_input_late(); });
   auto ending = send().promise().exclusiveJoin(std::move(renewing));
   ending = ending.exclusiveJoin(serve()).exclusiveJoin(monitor_waits());
   co_await kj::mv(ending);

@@ -75,7 +75,7 @@ class Server::Impl {
                            std::unique_ptr<Conversation>& conversation) {
     const kj::TimePoint deadline = shared.timer().now() + kStartTimeout;
     while (connection.input().size() < start_bytes(connection.input())) {
-      if (connection.input_ended() || shared.timer().now() >= deadline) co_return;
+      if (connection.input_ended() || connection.has_missed(deadline)) co_return;
       co_await connection.await_input(deadline);
     }
     const std::string start(connection.input().substr(0, start_bytes(connection.input())));

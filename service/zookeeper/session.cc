@@ -385,18 +385,24 @@ rpc::Task<void> Session::log_out() {
 
 // --- Renewal -------------------------------------------------------------------------------------
 
-rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
+rpc::Task<void> Session::keep_alive(std::function<void()> renewed,
+                                    std::function<bool()> is_input_late) {
   kj::Timer& timer = shared_.timer();
+  // Waits for the client's next packet, but for a second if its time is already up.
+  const auto await_client = [&](kj::Duration left) {
+    return renewal_wanted_.wait().exclusiveJoin(
+        timer.afterDelay(left > 0 * kj::SECONDS ? left : 1 * kj::SECONDS));
+  };
   const kj::TimePoint login_deadline = timer.now() + kLoginTimeout;
   while (!established_) {
-    if (timer.now() >= login_deadline) {
+    if (timer.now() >= login_deadline && !is_input_late()) {
       std::string why = "access control is on, and it did not log in";
       if (port_has_default_user_ && !feed_->has_default_user()) {
         why += "; zookeeper-default-user does not exist or is an administrator";
       }
       co_return shared_.warn_of_closing(host_, why);
     }
-    co_await renewal_wanted_.wait().exclusiveJoin(timer.atTime(login_deadline));
+    co_await await_client(login_deadline - timer.now());
   }
   while (true) {
     while (!touched_ || closing_) co_await renewal_wanted_.wait();
@@ -408,10 +414,10 @@ rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
     // need the rest of the lease to reconnect.
     while (is_silent()) {
       const Duration left = renewed_at_ + timeout() * 3 / 4 - boot_time();
-      if (left <= Duration::zero()) {
+      if (left <= Duration::zero() && !is_input_late()) {
         co_return shared_.warn_of_closing(host_, "it sent nothing for its session's timeout");
       }
-      co_await renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(left)));
+      co_await await_client(to_kj(left));
     }
     const std::uint64_t end_before = sequence_end_;
     const Status status = co_await renew();

@@ -80,8 +80,8 @@ class Session final {
   Duration patience() const { return timeout() / 3; }
 
   // Renews the lease while the client is active. Returns when the connection must close. `renewed`
-  // is called after each renewal.
-  rpc::Task<void> keep_alive(std::function<void()> renewed);
+  // is called after each renewal. No deadline for the client passes while `is_input_late`.
+  rpc::Task<void> keep_alive(std::function<void()> renewed, std::function<bool()> is_input_late);
   // Requests a renewal, which follows within T/6, or with `urgent` at once.
   void touch(bool urgent = false);
   // Once this is over, any renewal begins at once, so that of a ping can share a log entry.

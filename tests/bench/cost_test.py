@@ -1,6 +1,7 @@
 """The benchmark `cost` counts correctly, notices a wrong value, and gives the same figures twice."""
 
 import json
+import os
 import subprocess
 import sys
 import tempfile
@@ -88,19 +89,28 @@ class Cost(unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(AssertionError, "wrong value"):
             await client.get()
 
-    def test_two_copies_of_a_program_agree(self):
+    def count(self, threads, *flags):
         if SANITIZED:
             skip("valgrind cannot run a sanitized program")
-        with tempfile.TemporaryDirectory() as folder:
-            run = subprocess.run([sys.executable, ROOT / "tests/bench/run", "cost", f"--release={BIN}", "--json",
-                                  "--protocols=native", "--requests=get,put", "--batch=20", "--rounds=5",
-                                  f"--profiles={folder}"], capture_output=True, text=True)
-            if run.returncode == 77:
-                skip(run.stderr.rpartition("skipped: ")[2].strip())
-            self.assertEqual(run.returncode, 0, run.stderr)
-            self.assertEqual(len(list(Path(folder).iterdir())), 4)
+        run = subprocess.run([sys.executable, ROOT / "tests/bench/run", "cost", "--json", "--protocols=native",
+                              "--batch=20", "--rounds=5", *flags], capture_output=True, text=True,
+                             env=os.environ | {"COORD_IO_THREADS": str(threads)})
+        if run.returncode == 77:
+            skip(run.stderr.rpartition("skipped: ")[2].strip())
+        self.assertEqual(run.returncode, 0, run.stderr)
         print(run.stdout, end="")
-        get, put = map(json.loads, run.stdout.splitlines())
+        return map(json.loads, run.stdout.splitlines())
+
+    def test_threads_count_apart(self):
+        (get,) = self.count(1, "--sides=coord", "--requests=get")
+        self.assertLess(get["coord"]["system_calls"], 2)
+        self.assertGreaterEqual(get["coord"]["thread_system_calls"], 2)  # a read and a write
+        self.assertGreater(get["coord"]["thread_instructions"], 1000)
+
+    def test_two_copies_of_a_program_agree(self):
+        with tempfile.TemporaryDirectory() as folder:
+            get, put = self.count(0, f"--release={BIN}", "--requests=get,put", f"--profiles={folder}")
+            self.assertEqual(len(list(Path(folder).iterdir())), 4)
         self.assertGreater(put["coord"]["instructions"], get["coord"]["instructions"])
         for row in get, put:
             self.assertGreater(row["coord"]["system_calls"], 2)  # a read and a write

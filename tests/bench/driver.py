@@ -110,7 +110,8 @@ def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries:
         for server in ensemble.servers:
             server.jvm_flags = ["-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         return ensemble
-    cluster = Cluster(3 + options.learners, [*flags, *options.coord_flag], options.dir)
+    flags = (*flags, *options.coord_flag, *(options.against_flag if system == "other" else ()))
+    cluster = Cluster(3 + options.learners, flags, options.dir)
     if options.learners:
         listed, file = cluster.member_list.split(","), cluster.directory / "cluster.conf"
         file.write_text(f"{FOUNDING}members = {','.join(listed[:3])}\nlearners = {','.join(listed[3:])}\n")

@@ -8,8 +8,8 @@ Figures = dict[str, float]
 # For these, one bad run counts. All others are medians.
 SUMMARIES: dict[str, Callable[[list[float]], float]] = {
     "fails": sum, "lost": max, "leader_changed": max, "max_us": max, "peak_mib": max}
-COSTS = {"p50": "p50_us", "cpu": "members_cpu_us", "leader": "leader_cpu_us", "client": "client_cpu_us",
-         "elapsed": "elapsed_us"}
+COSTS = {"p50": "p50_us", "cpu": "members_cpu_us", "leader": "leader_cpu_us", "loop": "main_thread_cpu_us",
+         "client": "client_cpu_us", "elapsed": "elapsed_us"}
 
 
 class Results:

@@ -50,7 +50,8 @@ class Prometheus(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         plain = cls.enterClassContext(contextlib.closing(Cluster(flags=["--max-prefix-keys", f"{AWKWARD_PREFIX}=7"])))
-        cls.secure = cls.enterClassContext(contextlib.closing(Cluster(flags=["--max-prefix-keys", "few/=1"])))
+        cls.secure = cls.enterClassContext(contextlib.closing(
+            Cluster(flags=["--max-prefix-keys", "few/=1", "--io-threads", "1"])))
         cls.targets = {"coord": [member.address for member in plain.members], "coord-secure": secure(cls.secure)}
         config = plain.directory / "prometheus.yml"
         config.write_text(json.dumps({

@@ -1,6 +1,7 @@
 """The launcher of real members for all tests outside C++, and a minimal HTTP client.
 
-The programs are taken from the folder that COORD_BIN names (default: build/release/bin).
+The programs are taken from the folder that COORD_BIN names (default: build/release/bin). COORD_IO_THREADS
+is the only one of coordd's variables that members inherit.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ from typing import Any, NoReturn, TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
+ENVIRONMENT = {name: value for name, value in os.environ.items()
+               if not name.startswith(("COORD_", "COORDCTL_")) or name == "COORD_IO_THREADS"}
 TIERS = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
 SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 SANITIZED = "COORD_TEST_SANITIZED" in os.environ  # by .ci/sanitized: members are several times as slow and large

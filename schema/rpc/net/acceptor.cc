@@ -21,6 +21,9 @@ constexpr std::size_t kStartsPerTurnMax = 32;
 // Accepting costs far less than a login. It keeps the kernel's queue short, in which every host
 // would wait behind one host's flood.
 constexpr int kAcceptsPerTurnMax = 128;
+// Making room frees a descriptor only once its I/O thread has closed it. Beyond this many, new
+// connections wait in the kernel.
+constexpr std::size_t kUnclosedMax = 32;
 
 std::string address_of(kj::AsyncIoStream& stream) {
   SocketAddress address;
@@ -142,7 +145,12 @@ kj::Promise<void> Acceptor::listen(kj::Own<kj::ConnectionReceiver> receiver, Rem
 
 Task<void> Acceptor::accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset) {
   while (true) {
-    for (int i = 0; i < kAcceptsPerTurnMax; ++i) add(co_await receiver->accept(), preset);
+    for (int i = 0; i < kAcceptsPerTurnMax; ++i) {
+      while (is_full() && options_.unclosed() >= kUnclosedMax) {
+        co_await timer_.afterDelay(1 * kj::MILLISECONDS);
+      }
+      add(co_await receiver->accept(), preset);
+    }
     co_await timer_.afterDelay(1 * kj::NANOSECONDS);
   }
 }
@@ -169,7 +177,7 @@ Task<void> Acceptor::await_turn(const Remote& remote) {
 
 void Acceptor::add(kj::Own<kj::AsyncIoStream> stream, const Remote& preset) {
   const Id id = ++stats_.accepted;
-  if (open_.size() >= options_.connections_max) {
+  if (is_full()) {
     if (unadmitted_->empty()) {
       ++stats_.refused;
       return;

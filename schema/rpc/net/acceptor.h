@@ -74,6 +74,8 @@ struct AcceptorOptions {
   AcceptorTls tls = {};
   // Whether these first bytes are too few to identify the protocol.
   bool (*needs_more)(std::string_view start) = [](std::string_view) { return false; };
+  // The descriptors that ended connections still hold, which count towards the limit.
+  std::function<std::size_t()> unclosed = [] { return 0; };
 };
 
 class Acceptor final : private kj::TaskSet::ErrorHandler {
@@ -120,6 +122,7 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
   Task<bool> secure(Id id, Stream& stream, const std::string& address, bool& is_queued);
   Task<bool> shake_hands(Id id, Stream& stream, bool& is_queued);
   void report_failure(const std::string& address, const std::string& reason);
+  bool is_full() const { return open_.size() + options_.unclosed() >= options_.connections_max; }
   void evict(Id id);
   void forget(Id id);
   void taskFailed(kj::Exception&& exception) override;

@@ -64,7 +64,6 @@ constexpr std::size_t kLingeringBytesMax = 4 * limits::kKiB;
 // Larger writes go straight to the kernel: buffering would cost a copy, which is not worth saving
 // one system call.
 constexpr std::size_t kGatheredBytesMax = 64 * limits::kKiB;
-constexpr std::size_t kShortReadBytes = 32 * limits::kKiB;
 constexpr std::size_t kCopiedInputBytesMax = 8 * limits::kKiB;
 // A close cancels the connection's calls, so it counts like the arrival of some tens of them.
 constexpr std::size_t kCloseBytes = 8 * limits::kKiB;
@@ -89,28 +88,50 @@ Stream::Stream(Loop::Impl& loop, kj::AutoCloseFd socket)
   loop_.poller().add(fd(), *this);
 }
 
+Stream::Stream(Loop::Impl& loop, relay::Socket socket, Relayer& relayer)
+    : loop_(loop), socket_(kj::mv(socket.descriptor)), relayer_(&relayer), out_(loop.write_blocks) {
+  if (socket.tls) tls_ = std::make_unique<TlsSession>(std::move(socket.tls), loop.write_blocks);
+  // The descriptor must stay open even so: see Relay::descriptor.
+  KJ_IF_MAYBE (refused, kj::runCatchingExceptions([this] { loop_.poller().add(fd(), *this); })) {
+    break_off(*refused);
+  }
+}
+
 Stream::~Stream() noexcept {
   if (meter() != nullptr) meter_->close();
+  relayer_ = nullptr;
   if (tls_ != nullptr) shutdown_ = true;  // sends close_notify, unless output is cut short
-  if ((shutdown_ || !out_.empty()) && write_error_ == nullptr && !waiting_writable_) flush();
+  if (relay_ != nullptr) {
+    close_relay();
+  } else if ((shutdown_ || !out_.empty()) && write_error_ == nullptr && !waiting_writable_) {
+    flush();
+  }
   if (scheduled_ || dirty_ || lingering_) loop_.forget(*this);
   if (reader_ != nullptr) {
     if (!reader_->ready()) reader_->fail(KJ_EXCEPTION(DISCONNECTED, "the stream was destroyed"));
     reader_->detach();
   }
   if (in_ != nullptr) drop_buffer();
-  loop_.poller().remove(fd());
+  if (relay_ == nullptr) loop_.poller().remove(fd());
 }
 
 void Stream::on_events(std::uint32_t events) {
   loop_.busy_poll.note_event(fd(), loop_.now());
+  if (const std::uint32_t ends = events & (kHungUp | EPOLLRDHUP); ends != 0) note_hangup(ends);
+  note_ready((events & kHungUp) != 0 ? events | EPOLLOUT : events);  // a write reports the error
+}
+
+void Stream::note_hangup(std::uint32_t events) {
+  hangups_ |= events;
+  if (relayer_ != nullptr) relayer_->on_hangup(events);
+  if ((events & kHungUp) == 0) return;
+  KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
+}
+
+void Stream::note_ready(std::uint32_t events) {
   events_ |= events;
-  if ((events & kHungUp) != 0) {
-    events_ |= EPOLLOUT;  // a write reports the error
-    KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
-  }
-  // Only clients' streams are measured. Input that was too large for one read does not queue again.
-  const bool is_request = meter() != nullptr && can_read();
+  // Input that was too large for one read does not queue again.
+  const bool is_request = is_client() && can_read();
   if (is_request && !std::exchange(scheduled_, true)) loop_.queue_client(*this);
   schedule_transfer();
 }
@@ -124,28 +145,35 @@ void Stream::schedule_transfer() {
   const bool has_work = can_read() || (waiting_writable_ && (events_ & EPOLLOUT) != 0);
   if (!has_work || scheduled_) return;
   scheduled_ = true;
-  if (meter() != nullptr) return loop_.continue_client(*this);
+  if (is_client()) return loop_.continue_client(*this);
   loop_.mark_ready(*this);
 }
 
-std::uint64_t Stream::pending_bytes() const {
-  if ((events_ & (kHungUp | EPOLLRDHUP)) != 0) return kCloseBytes;
+std::size_t Stream::unread_bytes() const {
+  if (relay_ != nullptr) return relay_->input.size() + relay_->waiting_bytes;
   int unread = 0;
-  if (can_read()) ::ioctl(fd(), FIONREAD, &unread);
-  return static_cast<std::uint64_t>(unread) + (waiting_writable_ ? unsent_bytes() : 0);
+  if ((events_ & kReadable) != 0) ::ioctl(fd(), FIONREAD, &unread);
+  return static_cast<std::size_t>(unread);
+}
+
+std::uint64_t Stream::pending_bytes() const {
+  if (hangups_ != 0) return kCloseBytes;
+  return (can_read() ? unread_bytes() : 0) + (waiting_writable_ ? queued_bytes() : 0);
 }
 
 std::uint64_t Stream::transfer() {
   scheduled_ = false;
-  const std::uint64_t before = sent_bytes() + received_bytes_;
+  const auto total = [this] { return sent_bytes_ + relayed_bytes_ + received_bytes_; };
+  const std::uint64_t before = total();
   if ((events_ & EPOLLOUT) != 0 && std::exchange(waiting_writable_, false)) flush();
-  if (can_read() && tls_ != nullptr && tls_->established()) {
+  if (can_read() && relay_ != nullptr) {
+    receive_relayed(*reader_);
+  } else if (can_read() && tls_ != nullptr && tls_->established()) {
     receive_encrypted(*reader_);
   } else if (can_read()) {
     receive_into(*reader_);
   }
-  const std::uint64_t bytes = sent_bytes() + received_bytes_ - before;
-  return bytes + (end_of_file_ || read_error_ != nullptr ? kCloseBytes : 0);
+  return total() - before + (end_of_file_ || read_error_ != nullptr ? kCloseBytes : 0);
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -183,6 +211,7 @@ void Stream::continue_reader(ReadNode& reader) {
   if (take_buffered(reader)) return reader.finish(false);
   if (end_of_file_) return reader.finish(true);
   KJ_IF_MAYBE (error, read_error_) return reader.fail(kj::cp(*error));
+  if (relay_ != nullptr) give_credit();
   schedule_transfer();
 }
 
@@ -209,6 +238,7 @@ void Stream::consume(std::size_t bytes) {
     if (returned_begin_ == returned_.size()) {
       returned_ = std::vector<std::byte>();
       returned_begin_ = 0;
+      if (relay_ != nullptr) charge_credit(0);
     }
     return;
   }
@@ -278,6 +308,7 @@ void Stream::receive_into(ReadNode& reader) {
 }
 
 std::size_t Stream::read_ahead_bytes() {
+  if (relayer_ != nullptr) return std::min(kStreamReadBuffer, relayer_->read_bytes_max());
   // No account is charged while a new connection waits for its turn (acceptor.h).
   if (meter() == nullptr && received_bytes_ == 0) return kCopiedInputBytesMax;
   const bool is_short = meter() != nullptr && !meter_->account().may_read_ahead();
@@ -305,7 +336,7 @@ void Stream::keep(BlockPool::Block block, std::size_t bytes) {
 }
 
 void Stream::abortRead() {
-  ::shutdown(fd(), SHUT_RD);
+  if (relay_ == nullptr) ::shutdown(fd(), SHUT_RD);
   end_of_file_ = true;
   if (reader_ != nullptr && !reader_->ready()) reader_->finish(true);
 }
@@ -357,7 +388,7 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
 
 // Returns the number of bytes that the kernel accepted.
 std::size_t Stream::send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) {
-  if (tls_ != nullptr) return 0;
+  if (tls_ != nullptr || relay_ != nullptr) return 0;
   std::size_t bytes = 0;
   for (const auto& piece : pieces) bytes += piece.size();
   if (bytes <= kGatheredBytesMax || pieces.size() > kPiecesMax) return 0;
@@ -392,7 +423,7 @@ kj::Promise<void> Stream::drained(std::size_t bytes_max) {
 
 void Stream::flush_turn() {
   dirty_ = false;
-  if (!waiting_writable_ && (unsent_bytes() > 0 || shutdown_)) flush();
+  if (!waiting_writable_ && (queued_bytes() > 0 || shutdown_)) flush();
 }
 
 void Stream::flush_now() {
@@ -401,14 +432,17 @@ void Stream::flush_now() {
 
 void Stream::flush() {
   const std::uint64_t sent_before = sent_bytes_;
-  if (tls_ != nullptr) {
+  if (relay_ != nullptr) {
+    send_relayed(relay::kOutputBytesMax);
+  } else if (tls_ != nullptr) {
     send_encrypted();
   } else {
     send_queue(out_);
   }
   update_meter(sent_bytes_ - sent_before);
   release_writers();
-  if (unsent_bytes() == 0) {
+  if (relayer_ != nullptr) relayer_->on_sent();
+  if (queued_bytes() == 0) {
     finish_shutdown();
   } else if (write_error_ == nullptr) {
     waiting_writable_ = true;
@@ -453,7 +487,9 @@ std::size_t Stream::send(std::span<iovec> pieces) {
 void Stream::fail_write(const kj::Exception& why) {
   write_error_ = kj::cp(why);
   out_.clear();
+  relayed_bytes_ = 0;
   if (tls_ != nullptr) tls_->output().clear();
+  if (relayer_ != nullptr) relayer_->on_write_failed(why);
   update_meter();
   auto writers = std::exchange(writers_, {});
   for (auto& [bytes_max, writer] : writers) writer->reject(kj::cp(why));
@@ -461,6 +497,11 @@ void Stream::fail_write(const kj::Exception& why) {
 }
 
 void Stream::break_off(const kj::Exception& why) {
+  if (relay_ != nullptr) {
+    order(relay::Abort{});
+    relay_->input = relay::Buffer();
+    charge_credit(0);
+  }
   if (write_error_ == nullptr) fail_write(why);
   if (read_error_ == nullptr) read_error_ = kj::cp(why);
   if (reader_ != nullptr && !reader_->ready()) reader_->fail(kj::cp(why));
@@ -473,7 +514,8 @@ void Stream::evict() {
 
 // The whole input block is held until its last byte is consumed.
 void Stream::update_meter(std::size_t just_sent) {
-  if (meter() != nullptr) meter_->set_buffers(unsent_bytes(), in_end_, just_sent);
+  if (meter() == nullptr) return;
+  meter_->set_buffers(unsent_bytes(), in_end_ + (relay_ ? relay_->charged_bytes : 0), just_sent);
 }
 
 void Stream::release_writers() {
@@ -484,7 +526,9 @@ void Stream::release_writers() {
 }
 
 void Stream::finish_shutdown() {
-  if (shutdown_) ::shutdown(fd(), SHUT_WR);
+  if (!shutdown_) return;
+  if (relay_ != nullptr) return order(relay::Shutdown{});
+  ::shutdown(fd(), SHUT_WR);
 }
 
 void Stream::shutdownWrite() {
@@ -495,12 +539,12 @@ void Stream::shutdownWrite() {
 }
 
 bool Stream::has_peer_closed() const {
-  pollfd poll{fd(), POLLRDHUP, 0};
+  pollfd poll{relay_ != nullptr ? relay_->descriptor : fd(), POLLRDHUP, 0};
   return ::poll(&poll, 1, 0) > 0;
 }
 
 kj::Promise<void> Stream::whenWriteDisconnected() {
-  if (write_error_ != nullptr || (events_ & kHungUp) != 0) return kj::READY_NOW;
+  if (write_error_ != nullptr || (hangups_ & kHungUp) != 0) return kj::READY_NOW;
   KJ_IF_MAYBE (disconnected, disconnected_) return disconnected->addBranch();
   auto paf = kj::newPromiseAndFulfiller<void>();
   disconnect_ = kj::mv(paf.fulfiller);

@@ -81,24 +81,31 @@ std::size_t sort_chain(std::vector<OwnX509>& chain) {
   return static_cast<std::size_t>(next - chain.begin()) - 1;
 }
 
-bool vouches_for_peer(const TlsMaterial& material, const SSL& ssl) {
-  std::vector<OwnX509> chain;
-  const auto add = [&chain](STACK_OF(X509) * certificates) {
-    for (int i = 0; i < sk_X509_num(certificates); ++i) {
-      X509_up_ref(sk_X509_value(certificates, i));
-      chain.emplace_back(sk_X509_value(certificates, i));
-    }
+PeerChain copy_peer_chain(const SSL& ssl) {
+  const auto share = [](X509* certificate) {
+    X509_up_ref(certificate);
+    return OwnX509(certificate);
   };
-  add(SSL_get0_verified_chain(&ssl));
-  if (chain.empty()) return true;
-  const std::string anchor = read_certificate(*chain.back()).fingerprint;
+  PeerChain peer{.is_of_client = SSL_is_server(&ssl) == 1};
+  STACK_OF(X509)* verified = SSL_get0_verified_chain(&ssl);
+  if (sk_X509_num(verified) < 1) return peer;
+  peer.anchor = share(sk_X509_value(verified, sk_X509_num(verified) - 1));
+  peer.presented.push_back(share(sk_X509_value(verified, 0)));
+  STACK_OF(X509)* sent = SSL_get_peer_cert_chain(&ssl);
+  for (int i = 0; i < sk_X509_num(sent); ++i) {
+    peer.presented.push_back(share(sk_X509_value(sent, i)));
+  }
+  return peer;
+}
+
+bool vouches_for_peer(const TlsMaterial& material, const PeerChain& peer) {
+  if (peer.anchor == nullptr) return true;
+  const std::string anchor = read_certificate(*peer.anchor).fingerprint;
   if (std::ranges::contains(material.contents.authorities, anchor, &Certificate::fingerprint))
     return true;
   // The authority may have been renewed, cross-signed, or replaced by another of the same chain.
-  chain.resize(1);
-  add(SSL_get_peer_cert_chain(&ssl));
-  const int purpose = SSL_is_server(&ssl) ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER;
-  return verify_path(chain, *SSL_CTX_get_cert_store(material.context.get()), purpose, {})
+  const int purpose = peer.is_of_client ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER;
+  return verify_path(peer.presented, *SSL_CTX_get_cert_store(material.context.get()), purpose, {})
       .refusal.empty();
 }
 

@@ -39,12 +39,18 @@ struct TlsMaterial {
   bool has_system_roots = false;
 };
 
+// The other side's certificates. A copy, because the session may move to another thread.
+struct PeerChain {
+  OwnX509 anchor = {};                  // the authority that verified it; null: it has none
+  std::vector<OwnX509> presented = {};  // its own first
+  bool is_of_client = false;
+};
+
 struct WatchedSession {
-  const SSL* ssl;
-  const bool& established;  // until then, `ssl` may be in use on another thread
   std::function<void()> close;
   std::uint64_t verified_at;  // TlsContext::reloads() of the files that last vouched for it
   bool suspect = false;       // it has failed the last check
+  std::optional<PeerChain> chain = {};  // from the end of the handshake
 };
 using WatchedSessions = std::map<std::uint64_t, WatchedSession>;
 
@@ -74,9 +80,10 @@ struct TlsContext::Impl {
 std::size_t sort_chain(std::vector<OwnX509>& chain);
 // Sets the issuers and refusals of `contents`, whose authorities are set and are in `store`.
 void verify_own_chain(std::vector<OwnX509>& chain, X509_STORE& store, TlsContents& contents);
+PeerChain copy_peer_chain(const SSL& ssl);
 // Whether the other side's certificate, if it has one, would pass with this material, apart from
 // dates.
-bool vouches_for_peer(const TlsMaterial& material, const SSL& ssl);
+bool vouches_for_peer(const TlsMaterial& material, const PeerChain& peer);
 // The subject or issuer on one line, with everything but printable ASCII escaped.
 std::string format_name(const X509_NAME& name);
 // The canonical text of an IP address; nullopt for a name.

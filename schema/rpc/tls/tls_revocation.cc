@@ -47,10 +47,10 @@ Task<bool> TlsContext::Impl::check_sessions(kj::Timer& timer) {
     id = next->first;
     WatchedSession& session = next->second;
     if (session.verified_at == reloads) continue;
-    if (session.established && vouches_for_peer(material, *session.ssl)) {
+    if (session.chain && vouches_for_peer(material, *session.chain)) {
       session.verified_at = reloads;
       session.suspect = false;
-    } else if (session.established && std::exchange(session.suspect, true)) {
+    } else if (session.chain && std::exchange(session.suspect, true)) {
       sessions->extract(next).mapped().close();
       ++closed;
     } else {

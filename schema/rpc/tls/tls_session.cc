@@ -291,14 +291,19 @@ TlsSession::TlsSession(TlsContext& context, const TlsRole& role, BlockPool& pool
   SSL_set_app_data(ssl, impl_.get());
   if (const auto sessions = context.impl_->sessions; sessions != nullptr && close) {
     const std::uint64_t id = ++context.impl_->last_session;
-    sessions->emplace(id, WatchedSession{ssl, established_, std::move(close), context.reloads()});
-    watched_ = std::shared_ptr<void>(nullptr, [sessions, id](void*) { sessions->erase(id); });
+    const auto entry = sessions->emplace(id, WatchedSession{std::move(close), context.reloads()});
+    watched_.reset(&entry.first->second, [sessions, id](WatchedSession*) { sessions->erase(id); });
   }
   if (!role.host) {
     impl_->set_up_accepting();
   } else if (!impl_->set_up_connecting()) {
     failure_ = tls_exception(fmt::format("no certificate can be for the host '{}'", *role.host));
   }
+}
+
+TlsSession::TlsSession(Released released, BlockPool& pool)
+    : output_(pool), established_(true), impl_(std::move(released)) {
+  impl_->output = &output_;
 }
 
 TlsSession::~TlsSession() = default;
@@ -339,7 +344,10 @@ std::size_t TlsSession::finish_step() {
   output_.append(step->output.data(), step->output.size());
   failure_ = kj::mv(step->failure);
   established_ = step->is_last;
-  if (established_) SSL_set_msg_callback(impl_->ssl.get(), Impl::count_message);
+  if (established_) {
+    SSL_set_msg_callback(impl_->ssl.get(), Impl::count_message);
+    if (watched_ != nullptr) watched_->chain = copy_peer_chain(*impl_->ssl);
+  }
   return step->used;
 }
 

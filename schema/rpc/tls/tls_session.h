@@ -1,6 +1,6 @@
 // The TLS state of one connection. It never touches a socket: received bytes are passed in, and
-// bytes to send collect in output(). Owned by a Stream. Loop thread only, except for the
-// steps of the handshake.
+// bytes to send collect in output(). Owned by a Stream. That stream's thread only, except for
+// the steps of the handshake.
 #pragma once
 
 #include <kj/exception.h>
@@ -30,14 +30,22 @@ struct TlsRole {
   ClientCertificates client_certificates = ClientCertificates::kIgnored;
 };
 
+struct WatchedSession;
+
 class TlsSession {
+  struct Impl;  // OpenSSL's objects and callbacks
+
  public:
+  using Released = std::shared_ptr<Impl>;
+
   // The most plain text in one record.
   static constexpr std::size_t kRecordBytes = 16 * 1024;
 
   // Need not be outlived by `context`. `close` is for TlsContext::close_untrusted().
   TlsSession(TlsContext& context, const TlsRole& role, BlockPool& pool,
              std::function<void()> close = {});
+  // Continues a released session, on any thread.
+  TlsSession(Released released, BlockPool& pool);
   ~TlsSession();
   TlsSession(const TlsSession&) = delete;
 
@@ -52,6 +60,10 @@ class TlsSession {
   std::optional<Certificate> peer_certificate() const;
   // Whether the other side has sent anything that looks like TLS.
   bool peer_speaks_tls() const;
+
+  // Gives up an established session that has no output. This object then only keeps `close` in
+  // force.
+  Released release() { return std::move(impl_); }
 
   // Uses all of `input`, and returns the size of the plain text. `plain` needs room for two records
   // more than `input`, because an incomplete record is kept for the next call.
@@ -70,13 +82,12 @@ class TlsSession {
   const kj::Maybe<kj::Exception>& failure() const { return failure_; }
 
  private:
-  struct Impl;  // OpenSSL's objects and callbacks
-
   WriteQueue output_;
   bool established_ = false;
   kj::Maybe<kj::Exception> failure_;
-  std::shared_ptr<Impl> impl_;     // shared with a step
-  std::shared_ptr<void> watched_;  // its entry in the context's WatchedSessions
+  std::shared_ptr<Impl> impl_;  // shared with a step
+  // Its entry in the context's WatchedSessions, which may be removed once it has its chain.
+  std::shared_ptr<WatchedSession> watched_;
 };
 
 // An exception that tls_failure() recognises.

@@ -272,7 +272,7 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status,
   status.setVersion(to_text(api.options.version));
   std::vector<std::string> warnings = api.deps.process.warnings();
   if (const Ailment ailment = api.fitness.ailment(); ailment != Ailment::kNone) {
-    warnings.push_back("this member is unfit to lead: " + describe(ailment));
+    warnings.push_back("this member is unfit to lead: " + api.fitness.describe(ailment));
   }
   if (const Status commits = api.fitness.check_commits(); !commits.ok() && api.leader.is_local())
     warnings.push_back(commits.error().message);

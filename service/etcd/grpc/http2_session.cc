@@ -443,6 +443,10 @@ void Http2Session::abort() {
   aborted_.notify();
 }
 
+bool Http2Session::is_input_late() const {
+  return socket_ != nullptr && socket_->is_input_late();
+}
+
 void Http2Session::check_deadlines() {
   const kj::TimePoint now = timer_.now();
   const auto passed = [now](const std::optional<kj::TimePoint>& since, kj::Duration timeout) {

@@ -119,6 +119,8 @@ class Http2Session final {
   // If so, the client will take any further stream as refused, so that must have no effect.
   bool close_committed() const { return closing_ == Closing::kCommitted; }
   kj::TimePoint last_input() const { return last_input_; }
+  // As in rpc::Stream.
+  bool is_input_late() const;
   void abort();
 
   // Call about once a second. Closes the connection if it has taken no output for too long, or

@@ -58,8 +58,10 @@ class GrpcConnection final : private Http2Session::Owner {
   }
 
   void check_deadlines() {
-    check_login();
-    session_.check_deadlines();
+    if (!session_.is_input_late()) {
+      check_login();
+      session_.check_deadlines();
+    }
     for (auto at = calls_.upper_bound(std::exchange(last_armed_, last_started_));
          at != calls_.end() && at->first <= last_started_; ++at) {
       at->second.arm_deadline();

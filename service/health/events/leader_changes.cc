@@ -143,7 +143,9 @@ std::string LeaderChanges::describe(LeaderCause cause) const {
   if (name.starts_with("member ")) name = leader_name_;
   std::string text =
       fmt::format(fmt::runtime(kCauseTexts.at(static_cast<std::size_t>(cause))), name);
-  if (cause == LeaderCause::kPause && leader_ == self_) text += " for " + in_words(pause_);
+  if (cause == LeaderCause::kPause && leader_ == self_ && pause_ > Duration(0)) {
+    text += " for " + in_words(pause_);
+  }
   return text;
 }
 

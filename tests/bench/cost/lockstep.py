@@ -15,7 +15,7 @@ from typing import TypeVar
 from harness import Cluster, Member, eventually
 from results import Figures
 
-ELAPSED_NS, WANTS_PROFILE, HAD_EVENTS = range(3)  # the fields of Control in stopped_clock.cc
+ELAPSED_NS, PROFILES, HAD_EVENTS = range(3)  # the fields of Control in stopped_clock.cc
 TICK_MS = 50  # a heartbeat; a much longer step would look like a stall
 WAIT_MS_MAX = 10_000
 CLIENT_TURNS = 30  # of asyncio: several times what a client needs from a response to its next request
@@ -31,7 +31,7 @@ class Lockstep:
         """Before the cluster starts. `libraries` is the folder of build_libraries()."""
         self.cluster, self.leader = cluster, cluster.members[0]
         self.controls: list[memoryview] = []
-        self.interruptions = self.elapsed_ms = self.profiles = 0
+        self.interruptions = self.elapsed_ms = 0
         for member in cluster.members:
             file = member.log_file.with_suffix(".clock")
             self.controls.append(shared_words(file))
@@ -84,15 +84,20 @@ class Lockstep:
                 self.elapsed_ms += TICK_MS
 
     def take_profile(self) -> tuple[Path, Figures]:
-        """The work of the leader's loop since the last call. The first call starts the counting."""
+        """The work of the leader's main loop since the last call, and that of its I/O threads. The first call starts
+        the counting."""
         allocated_bytes, self.allocated[0] = self.allocated[0], 0
-        self.controls[0][WANTS_PROFILE] = 1
+        earlier = set(self.cluster.directory.glob("profile.*"))
+        self.controls[0][PROFILES] += 1
         self.step()
-        assert not self.controls[0][WANTS_PROFILE], "the leader's loop does not wait in epoll_wait()"
-        self.profiles += 1
-        file = self.cluster.directory / f"profile.{self.profiles}-01"
+        files = set(self.cluster.directory.glob("profile.*")) - earlier
+        file = next((each for each in files if each.name.endswith("-01")), None)
+        assert file, "the leader's loop does not wait in epoll_wait()"
         counts = read_profile(file.read_text())
         counts["system_calls"] -= self.interruptions  # each has repeated an epoll_wait()
+        threads = [read_profile(each.read_text()) for each in files - {file}]
+        counts["thread_instructions"] = sum(each["instructions"] for each in threads)
+        counts["thread_system_calls"] = sum(each["system_calls"] - self.interruptions for each in threads)
         self.interruptions = 0
         return file, counts | {"allocated_bytes": allocated_bytes}
 

@@ -1,5 +1,5 @@
 // An LD_PRELOAD library for coordd, with which lockstep.py sets the time and requests profiles.
-// The event loop follows the file STOPPED_CLOCK whenever it waits. SIGCONT interrupts that wait.
+// An event loop follows the file STOPPED_CLOCK whenever it waits. SIGCONT interrupts that wait.
 #include <fcntl.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
@@ -18,7 +18,7 @@ namespace {
 
 struct Control {
   std::atomic<std::int64_t> elapsed_ns;  // since the clocks stopped; 0 while they run
-  std::atomic<std::int64_t> wants_profile;
+  std::atomic<std::int64_t> profiles;    // wanted so far, of each thread that has an event loop
   std::atomic<std::int64_t> had_events;
 };
 
@@ -28,6 +28,7 @@ constexpr itimerspec kNever{};
 
 Control* control;
 [[gnu::tls_model("initial-exec")]] thread_local bool is_loop;
+[[gnu::tls_model("initial-exec")]] thread_local std::int64_t profiles;
 int loop_timer = -1;
 std::int64_t stopped_at_ns[CLOCK_BOOTTIME + 1];
 std::atomic<std::int64_t> elapsed_ns;
@@ -45,12 +46,12 @@ std::int64_t to_ns(const timespec& time) {
 }
 
 void follow_control() {
-  if (control->wants_profile != 0) {
+  if (profiles != control->profiles) {
+    profiles = control->profiles;
     CALLGRIND_START_INSTRUMENTATION;
-    CALLGRIND_DUMP_STATS;
-    control->wants_profile = 0;
+    CALLGRIND_DUMP_STATS;  // of this thread only
   }
-  if (control->elapsed_ns == elapsed_ns) return;
+  if (!is_loop || control->elapsed_ns == elapsed_ns) return;
   for (clockid_t clock = 0; elapsed_ns == 0 && clock <= CLOCK_BOOTTIME; ++clock) {
     timespec now{};
     syscall(SYS_clock_gettime, clock, &now);
@@ -83,7 +84,7 @@ extern "C" int timerfd_settime(int timer, int flags, const itimerspec* value,
 
 extern "C" int epoll_wait(int set, epoll_event* events, int size, int timeout_ms) {
   while (true) {
-    if (is_loop) follow_control();
+    follow_control();
     const int count = epoll_pwait(set, events, size, timeout_ms, nullptr);
     if (count > 0) control->had_events = 1;
     if (count >= 0 || errno != EINTR) return count;

@@ -181,6 +181,12 @@ Measurement measure(const Options& options, Dial& dial) {
   if (!options.processes.empty()) {
     result.cpu_us.emplace_back("members", used.members_s / used.elapsed_s / ops_us);
     result.cpu_us.emplace_back("leader", used.leader_s / used.elapsed_s / ops_us);
+    const double main_s = used.threads_s.at(options.processes.front());
+    for (const auto& [who, seconds] : {std::pair("main_thread", main_s),
+                                       {"other_threads", used.leader_s - main_s},
+                                       {"busiest_thread", used.busiest_thread_s()}}) {
+      result.cpu_us.emplace_back(who, seconds / used.elapsed_s / ops_us);
+    }
   }
   result.cpu_us.emplace_back("client", used.client_s / used.elapsed_s / ops_us);
   return result;

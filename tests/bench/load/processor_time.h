@@ -1,7 +1,12 @@
 // The processor time, user and system, that the members and the generator use during a window.
 #pragma once
 
+#include <algorithm>
 #include <ctime>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <ranges>
 #include <string>
 #include <vector>
 
@@ -25,8 +30,20 @@ struct ProcessorTime {
         members_s += sign * read_s(clock);
         if (process == members.front()) leader_s += sign * read_s(clock);
       }
+      if (!members.empty()) add_threads(members.front(), sign);
     }
   }
+
+  // A thread that ends within the window keeps a negative time, and so is not the busiest.
+  void add_threads(int process, int sign) {
+    const std::string tasks = "/proc/" + std::to_string(process) + "/task";
+    for (const auto& task : std::filesystem::directory_iterator(tasks)) {
+      double ns = 0;
+      std::ifstream(task.path() / "schedstat") >> ns;
+      threads_s[std::stoi(task.path().filename())] += sign * ns / 1e9;
+    }
+  }
+  double busiest_thread_s() const { return std::ranges::max(threads_s | std::views::values); }
 
   static double read_s(clockid_t clock) {
     timespec time{};
@@ -38,6 +55,7 @@ struct ProcessorTime {
   double members_s = 0;
   double leader_s = 0;
   double client_s = 0;
+  std::map<int, double> threads_s;  // the leader's, by id
 };
 
 }  // namespace coord::bench

@@ -1,11 +1,11 @@
 coord_test(schema_rpc_test
-           SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc stream_test.cc sync_test.cc task_test.cc
-                   tls_context_test.cc
-           DEPS schema schema_rpc LABELS unit TIMING NameWhoseFirstAddressIsSilent)
+           SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc sync_test.cc task_test.cc tls_context_test.cc
+           DEPS schema schema_rpc LABELS unit)
 coord_test(schema_rpc_threads_test
-           SOURCES busy_poll_test.cc handshake_workers_test.cc loop_test.cc mailbox_test.cc
-                   resolver_test.cc tls_test.cc
-           DEPS schema_rpc LABELS unit threads TIMING Loop_Polls_WhenEnabled TimerDroppedShortly)
+           SOURCES busy_poll_test.cc handshake_workers_test.cc io_threads_test.cc loop_test.cc mailbox_test.cc
+                   resolver_test.cc stream_test.cc tls_test.cc
+           DEPS schema_rpc LABELS unit threads
+           TIMING Loop_Polls_WhenEnabled TimerDroppedShortly NameWhoseFirstAddressIsSilent)
 
 add_library(bad_names MODULE bad_names.cc)
 target_link_libraries(bad_names PRIVATE ${CMAKE_DL_LIBS})

@@ -14,19 +14,10 @@
 #include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/net/stream.h"
+#include "tests/schema/rpc/accounts.h"
 
 namespace coord::rpc {
 namespace {
-
-class BoundlessAccount final : public Meter::Account {
- public:
-  void report(const Meter::Usage&) override {}
-  bool may_read_ahead() const override { return true; }
-  bool needs_turn(std::size_t) const override { return false; }
-  bool admit(std::size_t, std::size_t) override { return true; }
-  kj::Promise<void> when_admitted() override { return kj::READY_NOW; }
-  std::shared_ptr<void> finish() override { return nullptr; }
-};
 
 // The clients send one byte each, and then a member does.
 class CrowdTest : public testing::Test {
@@ -43,7 +34,7 @@ class CrowdTest : public testing::Test {
     ASSERT_EQ(::setrlimit(RLIMIT_NOFILE, &files), 0);
     for (std::size_t i = 0; i <= kMember; ++i) {
       auto& stream = dynamic_cast<Stream&>(*pipes_.emplace_back(make_pipe(loop_)).ends[0]);
-      if (i != kMember) stream.measure(std::make_unique<BoundlessAccount>());
+      if (i != kMember) stream.measure(std::make_unique<test::BoundlessAccount>());
       auto reading = stream.fill().then([this, i](bool) { read_.push_back(i); });
       reads_.push_back(reading.eagerlyEvaluate(nullptr));
     }

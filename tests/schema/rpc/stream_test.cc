@@ -26,6 +26,7 @@
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
 #include "schema/rpc/task.h"
+#include "schema/rpc/threads/io_threads.h"
 
 namespace coord::rpc {
 namespace {
@@ -75,9 +76,24 @@ class StreamTest : public testing::Test {
   Loop loop_;
 };
 
-TEST_F(StreamTest, Bytes_ArriveInOrder_OverPipeAndTcp) {
+// Runs a test over sockets, and again with some of its streams on an I/O thread.
+class AnyStreamTest : public StreamTest, public testing::WithParamInterface<bool> {
+ protected:
+  ~AnyStreamTest() noexcept override {}
+
+  kj::TwoWayPipe relayed(kj::TwoWayPipe pair, std::initializer_list<int> ends = {0, 1}) {
+    for (const int end : ends) EXPECT_TRUE(!GetParam() || threads_.take(*pair.ends[end]));
+    return pair;
+  }
+
+  IoThreads threads_{loop_, GetParam() ? 1u : 0u};
+};
+INSTANTIATE_TEST_SUITE_P(Over, AnyStreamTest, testing::Bool(),
+                         [](const auto& each) { return each.param ? "Relay" : "Socket"; });
+
+TEST_P(AnyStreamTest, Bytes_ArriveInOrder_OverPipeAndTcp) {
   for (const bool tcp : {false, true}) {
-    auto pair = tcp ? connect_pair() : make_pipe(loop_);
+    auto pair = relayed(tcp ? connect_pair() : make_pipe(loop_));
     const kj::ArrayPtr<const kj::byte> pieces[] = {bytes("one "), bytes(""), bytes("two ")};
     pair.ends[0]->write(pieces).wait(scope());
     write(*pair.ends[0], "three");
@@ -87,8 +103,8 @@ TEST_F(StreamTest, Bytes_ArriveInOrder_OverPipeAndTcp) {
   }
 }
 
-TEST_F(StreamTest, TryRead_RespectsMinimumAndMaximum) {
-  auto pair = make_pipe(loop_);
+TEST_P(AnyStreamTest, TryRead_RespectsMinimumAndMaximum) {
+  auto pair = relayed(make_pipe(loop_));
   write(*pair.ends[0], "abc");
   std::string text(10, '?');
   auto promise = pair.ends[1]->tryRead(text.data(), 5, 8);
@@ -114,8 +130,8 @@ TEST_F(StreamTest, OutputOfOneTurn_IsSentInOneSystemCall) {
   ::close(fds[1]);
 }
 
-TEST_F(StreamTest, LargeTransfer_BothWaysAtOnce_Arrives) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, LargeTransfer_BothWaysAtOnce_Arrives) {
+  auto pair = relayed(connect_pair());
   std::string sent[2];
   for (int side = 0; side < 2; ++side) {
     for (int i = 0; i < 10'000'000; ++i)
@@ -149,8 +165,8 @@ TEST_F(StreamTest, LargeTransfer_BothWaysAtOnce_Arrives) {
   sending1.wait(scope());
 }
 
-TEST_F(StreamTest, ReadDroppedWhileItWaits_LosesNothing) {
-  auto pair = make_pipe(loop_);
+TEST_P(AnyStreamTest, ReadDroppedWhileItWaits_LosesNothing) {
+  auto pair = relayed(make_pipe(loop_));
   {
     std::string text(100, '?');
     auto promise = pair.ends[1]->tryRead(text.data(), 50, 100);
@@ -163,8 +179,8 @@ TEST_F(StreamTest, ReadDroppedWhileItWaits_LosesNothing) {
   EXPECT_EQ(read(*pair.ends[1], 11, 100), "hello world");
 }
 
-TEST_F(StreamTest, ReadDroppedWhenItIsReady_ButWasNotTaken_LosesNothing) {
-  auto pair = make_pipe(loop_);
+TEST_P(AnyStreamTest, ReadDroppedWhenItIsReady_ButWasNotTaken_LosesNothing) {
+  auto pair = relayed(make_pipe(loop_));
   write(*pair.ends[0], "0123456789");
   EXPECT_EQ(read(*pair.ends[1], 2, 2), "01");
   for (int i = 0; i < 3; ++i) {
@@ -184,8 +200,8 @@ TEST_F(StreamTest, ReadDroppedWhenItIsReady_ButWasNotTaken_LosesNothing) {
   EXPECT_EQ(read(*pair.ends[1], 8, 8), "abcdefgh");
 }
 
-TEST_F(StreamTest, ReadRacedAgainstATimer_LosesNothing) {
-  auto pair = make_pipe(loop_);
+TEST_P(AnyStreamTest, ReadRacedAgainstATimer_LosesNothing) {
+  auto pair = relayed(make_pipe(loop_));
   std::string received;
   auto send = [](Loop& loop, kj::AsyncIoStream& stream) -> Task<void> {
     for (int i = 0; i < 200; ++i) {
@@ -212,8 +228,8 @@ TEST_F(StreamTest, ReadRacedAgainstATimer_LosesNothing) {
   for (int i = 0; i < 200; ++i) EXPECT_EQ(received[i], 'a' + i % 26);
 }
 
-TEST_F(StreamTest, ConcurrentRead_IsRefused_AndTheFirstContinues) {
-  auto pair = make_pipe(loop_);
+TEST_P(AnyStreamTest, ConcurrentRead_IsRefused_AndTheFirstContinues) {
+  auto pair = relayed(make_pipe(loop_));
   char first[1], second[1];
   auto reading = pair.ends[1]->tryRead(first, 1, 1);
   EXPECT_THROW(pair.ends[1]->tryRead(second, 1, 1).wait(scope()), kj::Exception);
@@ -221,9 +237,9 @@ TEST_F(StreamTest, ConcurrentRead_IsRefused_AndTheFirstContinues) {
   EXPECT_EQ(reading.wait(scope()), 1u);
 }
 
-TEST_F(StreamTest, ClosedPeer_IsEndOfFile_AfterWhatItSent) {
+TEST_P(AnyStreamTest, ClosedPeer_IsEndOfFile_AfterWhatItSent) {
   for (const bool tcp : {false, true}) {
-    auto pair = tcp ? connect_pair() : make_pipe(loop_);
+    auto pair = relayed(tcp ? connect_pair() : make_pipe(loop_));
     write(*pair.ends[0], "last words");
     pair.ends[0] = nullptr;  // sends pending output, then closes
     EXPECT_EQ(read(*pair.ends[1], 4, 4), "last");
@@ -233,15 +249,15 @@ TEST_F(StreamTest, ClosedPeer_IsEndOfFile_AfterWhatItSent) {
 }
 
 // The kernel ends a read at the urgent byte, and reports no further event for the rest.
-TEST_F(StreamTest, InputBehindUrgentData_Arrives) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, InputBehindUrgentData_Arrives) {
+  auto pair = relayed(connect_pair(), {1});
   ASSERT_EQ(::send(pair.ends[0]->getFd().orDefault(-1), "one!", 4, MSG_OOB), 4);
   write_at_once(*pair.ends[0], "two");
   EXPECT_EQ(read(*pair.ends[1], 6, 100), "onetwo");
 }
 
-TEST_F(StreamTest, ResetPeer_IsDisconnected_NotEndOfFile) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, ResetPeer_IsDisconnected_NotEndOfFile) {
+  auto pair = relayed(connect_pair(), {1});
   char byte;
   auto reading = pair.ends[1]->tryRead(&byte, 1, 1);
   EXPECT_FALSE(reading.poll(scope()));
@@ -279,14 +295,14 @@ TEST_F(StreamTest, RepostingWork_DoesNotStarveReads) {
   EXPECT_EQ(read(*pair.ends[1], 4, 4), "text");
 }
 
-TEST_F(StreamTest, WritingToAClosedPeer_FailsAsDisconnected_WithoutSigpipe) {
+TEST_P(AnyStreamTest, WritingToAClosedPeer_FailsAsDisconnected_WithoutSigpipe) {
   for (const bool tcp : {false, true}) {
-    auto pair = tcp ? connect_pair() : make_pipe(loop_);
+    auto pair = relayed(tcp ? connect_pair() : make_pipe(loop_));
     auto disconnected = pair.ends[1]->whenWriteDisconnected();
     EXPECT_FALSE(disconnected.poll(scope()));
     pair.ends[0] = nullptr;
     std::optional<kj::Exception::Type> failure;
-    for (int i = 0; i < 100 && !failure; ++i) {
+    for (int i = 0; i < 30'000 && !failure; ++i) {
       KJ_IF_MAYBE (exception, kj::runCatchingExceptions([&] { write(*pair.ends[1], "x"); })) {
         failure = exception->getType();
       }
@@ -312,8 +328,8 @@ TEST_F(StreamTest, PendingInput_IsStillReadable_AfterALargeWriteFails) {
   EXPECT_FALSE(stream.post(pieces, true) == nullptr);
 }
 
-TEST_F(StreamTest, WhenWriteDisconnected_IsFulfilled_ByAResetAlone) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, WhenWriteDisconnected_IsFulfilled_ByAResetAlone) {
+  auto pair = relayed(connect_pair(), {1});
   auto disconnected = pair.ends[1]->whenWriteDisconnected();
   EXPECT_FALSE(disconnected.poll(scope()));
   reset(*pair.ends[0]);
@@ -321,8 +337,8 @@ TEST_F(StreamTest, WhenWriteDisconnected_IsFulfilled_ByAResetAlone) {
   disconnected.wait(scope());
 }
 
-TEST_F(StreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
+  auto pair = relayed(connect_pair());
   const std::string chunk(256 * limits::kKiB, 'z');
   kj::Promise<void> writing = kj::READY_NOW;
   size_t written = 0;
@@ -346,8 +362,8 @@ TEST_F(StreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
   EXPECT_EQ(received, written);
 }
 
-TEST_F(StreamTest, PendingWrite_Fails_WhenThePeerResets) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, PendingWrite_Fails_WhenThePeerResets) {
+  auto pair = relayed(connect_pair(), {0});
   const std::string chunk(64 * limits::kMiB, 'z');
   auto writing = pair.ends[0]->write(chunk.data(), chunk.size());
   EXPECT_FALSE(writing.poll(scope()));
@@ -357,8 +373,8 @@ TEST_F(StreamTest, PendingWrite_Fails_WhenThePeerResets) {
   EXPECT_THROW(write(*pair.ends[0], "x"), kj::Exception);
 }
 
-TEST_F(StreamTest, WriteDroppedWhileItWaits_IsStillSentWhole) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, WriteDroppedWhileItWaits_IsStillSentWhole) {
+  auto pair = relayed(connect_pair());
   const std::string chunk(16 * limits::kMiB, 'z');
   {
     auto writing = pair.ends[0]->write(chunk.data(), chunk.size());
@@ -386,8 +402,8 @@ TEST_F(StreamTest, Stream_DoesNotReadAhead_WithoutAReader) {
   EXPECT_TRUE(static_cast<Stream&>(*pair.ends[1]).buffered().empty());
 }
 
-TEST_F(StreamTest, ShutdownWrite_ClosesOneDirectionOnly) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, ShutdownWrite_ClosesOneDirectionOnly) {
+  auto pair = relayed(connect_pair());
   auto reading = pair.ends[1]->readAllText();
   auto writing = pair.ends[0]->write("all of it", 9);
   pair.ends[0]->shutdownWrite();
@@ -397,8 +413,8 @@ TEST_F(StreamTest, ShutdownWrite_ClosesOneDirectionOnly) {
   EXPECT_THROW(write(*pair.ends[0], "x"), kj::Exception);
 }
 
-TEST_F(StreamTest, AbortRead_CompletesThePendingRead) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, AbortRead_CompletesThePendingRead) {
+  auto pair = relayed(connect_pair());
   char byte;
   auto reading = pair.ends[1]->tryRead(&byte, 1, 1);
   EXPECT_FALSE(reading.poll(scope()));
@@ -406,8 +422,8 @@ TEST_F(StreamTest, AbortRead_CompletesThePendingRead) {
   EXPECT_EQ(reading.wait(scope()), 0u);
 }
 
-TEST_F(StreamTest, StreamDestroyedWhileAsioWaits_IsNeverTouchedAgain) {
-  auto pair = connect_pair();
+TEST_P(AnyStreamTest, StreamDestroyedWhileAsioWaits_IsNeverTouchedAgain) {
+  auto pair = relayed(connect_pair());
   const std::string chunk(64 * limits::kMiB, 'z');
   char byte;
   {

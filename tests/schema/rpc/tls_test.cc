@@ -21,6 +21,7 @@
 #include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/net/stream.h"
+#include "schema/rpc/threads/io_threads.h"
 #include "schema/rpc/tls/handshake_workers.h"
 #include "schema/rpc/tls/tls.h"
 #include "tests/schema/rpc/test_authority.h"
@@ -77,6 +78,7 @@ class TlsTest : public testing::Test {
     start(authority_.issue());
     client_ = dial({.ca = authority_.ca()});
     server_ = kj::mv(arrive(*client_).stream);
+    EXPECT_TRUE(!threads_ || threads_->take(*server_));
   }
   // What the client reports. logged_ is then what the server reports.
   std::string refusal(const TlsFiles& files, const char* host = "127.0.0.1") {
@@ -119,6 +121,7 @@ class TlsTest : public testing::Test {
 
   test::TestAuthority authority_;
   Loop loop_;
+  std::optional<IoThreads> threads_;
   kj::TimerImpl manual_timer_{kj::origin<kj::TimePoint>()};
   kj::Timer* timer_ = &loop_.timer();  // the acceptor's
   std::string logged_;
@@ -132,7 +135,18 @@ class TlsTest : public testing::Test {
 
 // ---- The stream
 
-TEST_F(TlsTest, Writes_ArriveIntact_AtEverySize) {
+// Runs a test over sockets, and again with the server's end on an I/O thread.
+class AnyTlsTest : public TlsTest, public testing::WithParamInterface<bool> {
+ protected:
+  AnyTlsTest() {
+    if (GetParam()) threads_.emplace(loop_, 1);
+  }
+  ~AnyTlsTest() noexcept override {}
+};
+INSTANTIATE_TEST_SUITE_P(Over, AnyTlsTest, testing::Bool(),
+                         [](const auto& each) { return each.param ? "Relay" : "Socket"; });
+
+TEST_P(AnyTlsTest, Writes_ArriveIntact_AtEverySize) {
   connect();
   for (const std::size_t size : {1u, 16'383u, 16'384u, 16'385u, 229'376u, 262'145u, 3'000'000u}) {
     const std::string text = pattern(size);
@@ -158,7 +172,7 @@ TEST_F(TlsTest, TinyWritesOfOneTurn_ShareOneRecord_AndAreEncrypted) {
   EXPECT_EQ(wire.find("secret"), std::string::npos);
 }
 
-TEST_F(TlsTest, Write_WaitsForTheReader_AndCloseComesLast) {
+TEST_P(AnyTlsTest, Write_WaitsForTheReader_AndCloseComesLast) {
   connect();
   const std::string text = pattern(24 << 20);
   auto writing = client_->write(text.data(), text.size());
@@ -172,14 +186,32 @@ TEST_F(TlsTest, Write_WaitsForTheReader_AndCloseComesLast) {
   EXPECT_EQ(read(*client_, 3), "bye");
 }
 
-TEST_F(TlsTest, DestroyedStream_DeliversItsOutput_AndEndsCleanly) {
+TEST_P(AnyTlsTest, DestroyedStream_DeliversItsOutput_AndEndsCleanly) {
   connect();
   write(*server_, "last words");
   server_ = nullptr;
   EXPECT_EQ(read(*client_, 100), "last words");
 }
 
-TEST_F(TlsTest, Truncation_IsAnError_NotTheEndOfTheStream) {
+TEST_P(AnyTlsTest, DestroyedStream_ThatDropsOutput_DoesNotEndCleanly) {
+  connect();
+  const std::string text = pattern(64 << 20);
+  auto writing = server_->write(text.data(), text.size());
+  server_ = nullptr;
+  EXPECT_THROW(read(*client_, text.size()), kj::Exception);
+}
+
+TEST_F(TlsTest, RelayedStream_ThatIsCutShort_DoesNotEndCleanly_EvenIfTheKernelHasRoom) {
+  threads_.emplace(loop_, 1);
+  connect();
+  write(*server_, "half");
+  ours(server_).flush_now();
+  threads_->all().front()->order(1, relay::Close{.is_cut_short = true});
+  EXPECT_EQ(read(*client_, 4), "half");
+  EXPECT_THROW(read(*client_, 1), kj::Exception);
+}
+
+TEST_P(AnyTlsTest, Truncation_IsAnError_NotTheEndOfTheStream) {
   connect();
   write(*client_, "half");
   EXPECT_EQ(read(*server_, 4), "half");
@@ -187,7 +219,7 @@ TEST_F(TlsTest, Truncation_IsAnError_NotTheEndOfTheStream) {
   EXPECT_THROW(read(*server_, 1), kj::Exception);
 }
 
-TEST_F(TlsTest, ForgedRecord_BreaksBothSides_AfterTheGenuineData) {
+TEST_P(AnyTlsTest, ForgedRecord_BreaksBothSides_AfterTheGenuineData) {
   connect();
   write(*client_, "genuine");
   ours(client_).flush_now();
@@ -198,7 +230,7 @@ TEST_F(TlsTest, ForgedRecord_BreaksBothSides_AfterTheGenuineData) {
   EXPECT_THROW(read(*client_, 1), kj::Exception);
 }
 
-TEST_F(TlsTest, CancelledRead_LosesNothing) {
+TEST_P(AnyTlsTest, CancelledRead_LosesNothing) {
   connect();
   std::string buffer(10, '?');
   {

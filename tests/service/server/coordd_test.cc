@@ -277,7 +277,8 @@ TEST_F(Coordd, RaisesItsSoftDescriptorLimit) {
 
 TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   constexpr long kLimit = 128;
-  Process process = Process::limited("ulimit -n 128", arguments());
+  // Each thread takes five descriptors of this small reserve.
+  Process process = Process::limited("ulimit -n 128; export COORD_IO_THREADS=1", arguments());
   const std::string output = process.until("serving clients");
   std::vector<int> streams;
   for (const char* port : {"serving clients on ", "members on "}) {

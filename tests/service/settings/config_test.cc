@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <fstream>
 #include <initializer_list>
+#include <limits>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -76,6 +77,19 @@ TEST(Config, BusyPoll_DefaultsToOff_WithFewerThanTwoProcessors) {
   EXPECT_EQ(good({}).busy_poll_with(1.9), microseconds(0));
   EXPECT_EQ(good({"--busy-poll-us", "0"}).busy_poll_with(8), microseconds(0));
   EXPECT_EQ(good({"--busy-poll-us", "100"}).busy_poll_with(1), microseconds(100));
+}
+
+TEST(Config, IoThreads_FollowTheProcessors_AndSpareOneOfAQuota) {
+  constexpr double kNoQuota = std::numeric_limits<double>::infinity();
+  for (const auto& [processors, threads] : {std::pair(1, 0u), {2, 1}, {3, 1}, {4, 2}, {32, 4}}) {
+    EXPECT_EQ(good({}).io_threads_with(processors, kNoQuota), threads) << processors;
+  }
+  for (const auto& [quota, threads] : {std::pair(0.5, 0u), {2, 0}, {2.5, 0}, {3, 1}, {9, 4}}) {
+    EXPECT_EQ(good({}).io_threads_with(quota, quota), threads) << quota;
+  }
+  EXPECT_EQ(good({}).io_threads_with(2, 8), 1u);
+  EXPECT_EQ(good({"--io-threads", "0"}).io_threads_with(8, kNoQuota), 0u);
+  EXPECT_EQ(good({"--io-threads", "3"}).io_threads_with(1, 1), 3u);
 }
 
 TEST(Config, HistorySettings_AreParsed) {
@@ -162,6 +176,7 @@ TEST(Config, InvalidArguments_GiveAOneLineUsageError) {
       {"--heartbeat-ms", "500", "--election-ms", "1000"},
       {"--busy-poll-us", "-1"},
       {"--busy-poll-us", "10001"},
+      {"--io-threads", "17"},
       {"--log-level", "loud"},
       {"--log-format", "xml"},
       {"--max-key-bytes", "0"},
